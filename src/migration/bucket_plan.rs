@@ -247,6 +247,30 @@ impl BucketPlan {
         if kept.is_empty() { Ok(()) } else { self.add_parsed("lifecycle", &wrap(&kept)) }
     }
 
+    /// Returns the policy that the bucket gets, if any.
+    pub(super) fn policy(&self) -> Option<&Policy> {
+        self.changes.iter().find_map(|change| match change {
+            SettingsChange::PolicyAsGiven(it, _) | SettingsChange::Policy(Some(it)) => Some(it),
+            _ => None,
+        })
+    }
+
+    /// Lists the settings of an `existing` bucket that would publish or expire the copies, although the
+    /// source has no such setting.
+    pub(super) fn list_inherited(&mut self, existing: &BucketSettings) {
+        let has_rules = self.changes.iter().any(|it| matches!(it, SettingsChange::Lifecycle(..)));
+        let inherited = [
+            ("a policy", existing.policy.is_some() && self.policy().is_none()),
+            ("an ACL or grants", existing.acl.is_some() || !existing.grants.is_empty()),
+            ("lifecycle rules", !existing.lifecycle.is_empty() && !has_rules),
+        ];
+        for (setting, _) in inherited.into_iter().filter(|it| it.1) {
+            let reason =
+                format!("it exists here with {setting} that the source lacks; remove that first");
+            self.drop_setting(LossKind::Access, "settings", &reason);
+        }
+    }
+
     /// Drops the notification rules whose target is not among `targets`.
     pub(super) fn require_targets(&mut self, targets: &[String]) {
         let is_known = |arn: &str| {

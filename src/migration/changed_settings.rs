@@ -4,8 +4,8 @@
 use serde::Serialize;
 
 use quorate_admin::admin_api::ImportedKind;
-use quorate_base::env::log;
-use quorate_base::types::SortedMap;
+use quorate_base::env::{deadline_in, log, timeout_at};
+use quorate_base::types::{SortedMap, SortedSet};
 use quorate_macros::boxed;
 use quorate_minio::iam_export::Export;
 use quorate_sync::bucket_import::ImportError;
@@ -15,6 +15,7 @@ use quorate_sync::bucket_import::migration::{
 
 use super::inventory::Inventory;
 use super::start::{Migrator, note_losses};
+use super::take_over::SETTINGS_TIMEOUT;
 
 /// The start of the subject of a bucket's settings.
 pub(super) const BUCKET_SUBJECT: &str = "the settings of the bucket";
@@ -22,10 +23,6 @@ pub(super) const CONFIG_SUBJECT: &str = "the server's configuration";
 const EXTERNAL_SUBJECT: &str = "the rights of external identities";
 /// The digest of a subject that damage hides.
 pub(super) const UNREADABLE_DIGEST: u32 = u32::MAX;
-/// The loss that the operator accepts with [`UNREADABLE`].
-const UNREAD_CHANGES: &str =
-    "any later changes of the source's settings and identities: they cannot be read";
-
 /// The digests of a source's settings and identities, by subject.
 pub(super) type Fingerprints = SortedMap<String, u32>;
 
@@ -42,16 +39,32 @@ pub(super) fn identity_of(subject: &str) -> Option<(ImportedKind, String)> {
     Some((kind, name.to_owned()))
 }
 
+/// Returns the loss that the operator accepts with [`UNREADABLE`], if `now` hides the state of `subject`.
+fn unread_changes(subject: &str, now: Option<&Fingerprints>) -> Option<String> {
+    match now {
+        None => Some(
+            "any later changes of the source's settings and identities: they cannot be read"
+                .to_owned(),
+        ),
+        Some(now) => (now.get(subject) == Some(&UNREADABLE_DIGEST))
+            .then(|| format!("any later changes of {subject}: they cannot be read")),
+    }
+}
+
 /// Returns the subjects that differ between the migration's record and `now`, which is `None` if the
 /// source's settings cannot be read.
 pub(super) fn changed(migration: &Migration, now: Option<&Fingerprints>) -> Vec<String> {
     let known = &migration.fingerprints;
-    let (mut subjects, mut is_unreadable) = (Vec::new(), now.is_none());
+    // Damage does not undo a change that an earlier read has found.
+    let mut subjects = migration.changed.clone();
+    subjects.retain(|it| it != UNREADABLE && it != UNRECORDED && unread_changes(it, now).is_some());
+    let mut is_unreadable = false;
     for (subject, digest) in known.iter() {
-        match now.map(|it| it.get(subject)) {
-            Some(found) if found == Some(digest) => {}
-            None | Some(Some(&UNREADABLE_DIGEST)) => is_unreadable = true,
-            Some(_) => subjects.push(subject.clone()),
+        if now.is_none_or(|it| it.get(subject) != Some(digest)) {
+            match unread_changes(subject, now) {
+                Some(loss) => is_unreadable |= !migration.not_kept.contains(&loss),
+                None => subjects.push(subject.clone()),
+            }
         }
     }
     // The finish reports new buckets.
@@ -59,16 +72,25 @@ pub(super) fn changed(migration: &Migration, now: Option<&Fingerprints>) -> Vec<
         known.get(*subject).or(known.get(UNRECORDED)).is_none() && identity_of(subject).is_some()
     });
     subjects.extend(new.map(|it| it.0.clone()));
-    if is_unreadable && !migration.not_kept.iter().any(|it| it == UNREAD_CHANGES) {
-        subjects.push(UNREADABLE.to_owned());
-    }
+    subjects.extend(is_unreadable.then(|| UNREADABLE.to_owned()));
     subjects
 }
 
 /// Makes `now` the known state of the `resolved` subjects, and of those that version 0.4.0 did not record.
 fn resolve(migration: &mut Migration, now: Option<&Fingerprints>, resolved: &[String]) {
-    if changed(migration, now).iter().any(|it| it == UNREADABLE && resolved.contains(it)) {
-        migration.not_kept.push(UNREAD_CHANGES.to_owned());
+    if resolved.iter().any(|it| it == UNREADABLE) {
+        let hidden = migration.fingerprints.iter().filter_map(|it| unread_changes(it.0, now));
+        let new: SortedSet<_> = hidden.filter(|it| !migration.not_kept.contains(it)).collect();
+        migration.not_kept.extend(new);
+    }
+    // A change that cannot be copied is listed as a loss, and needs another acceptance.
+    let mut lost = migration.changed.clone();
+    lost.retain(|it| it != UNREADABLE && it != UNRECORDED && resolved.contains(it));
+    for subject in lost {
+        let Some(waiver) = unread_changes(&subject, now) else { continue };
+        migration.changed.retain(|it| *it != subject);
+        migration.not_kept.retain(|it| *it != waiver);
+        note_losses(migration, &[lost_change(&subject)]);
     }
     let Some(now) = now else { return };
     let known = &mut migration.fingerprints;
@@ -82,12 +104,16 @@ fn resolve(migration: &mut Migration, now: Option<&Fingerprints>, resolved: &[St
     }
 }
 
+fn lost_change(subject: &str) -> String {
+    format!("the source's change of {subject}: it cannot be read")
+}
+
 /// Accepts the changes of a source that is gone. Those that cannot be copied need a second acceptance.
 fn give_up(migration: &mut Migration) {
     let mut lost = std::mem::take(&mut migration.changed);
     lost.retain(|it| it != UNRECORDED && it != UNREADABLE);
     migration.changed.extend((!lost.is_empty()).then(|| UNREADABLE.to_owned()));
-    lost.iter_mut().for_each(|it| *it = format!("the source's change of {it}: it cannot be read"));
+    lost.iter_mut().for_each(|it| *it = lost_change(it));
     note_losses(migration, &lost);
 }
 
@@ -157,10 +183,21 @@ impl Migrator<'_> {
             true => &migration.changed[..],
             false => &[],
         };
-        let read = self.reread(migration.source.clone(), &migration.selected).await;
+        let read = self.reread(migration.source.clone(), &migration.selected);
+        let read = match migration.source.kind().is_some_and(DirectoryKind::is_taken_over) {
+            // The operator must be able to open the ports although a drive hangs.
+            true => {
+                let clock = &*self.catalog.coordinator().context().clock;
+                let hung = || Err(ImportError::Invalid("MinIO's drives do not respond".to_owned()));
+                timeout_at(clock, deadline_in(clock, SETTINGS_TIMEOUT), read)
+                    .await
+                    .unwrap_or_else(hung)
+            }
+            false => read.await,
+        };
         // An outage is temporary, so it resolves no recorded change.
         if matches!(read, Err(ImportError::Invalid(_))) && !resolved.is_empty()
-            || read.is_err() && resolved == [UNRECORDED]
+            || read.is_err() && (resolved == [UNRECORDED] || resolved == [UNREADABLE])
         {
             return self.importer.edit_migration(Stage::Running, &give_up).await;
         }
@@ -230,6 +267,35 @@ mod tests {
         resolve(&mut migration, Some(&damaged), &[UNREADABLE.to_owned(), "the bucket".to_owned()]);
 
         assert_eq!([damaged, intact].map(|it| changed(&migration, Some(&it)).len()), [0, 0]);
+    }
+
+    #[test]
+    fn accepted_damage_of_one_bucket_hides_no_other() {
+        let mut migration: Migration = serde_json::from_str(OLD_RECORD).unwrap();
+        let buckets = |a, b| Fingerprints::from_iter([("a".to_owned(), a), ("b".to_owned(), b)]);
+        let damaged = buckets(UNREADABLE_DIGEST, 1);
+        migration.fingerprints = buckets(1, 1);
+
+        resolve(&mut migration, Some(&damaged), &[UNREADABLE.to_owned()]);
+
+        assert_eq!(changed(&migration, Some(&damaged)), [""; 0]);
+        let both = buckets(UNREADABLE_DIGEST, UNREADABLE_DIGEST);
+        assert_eq!([Some(&both), None].map(|now| changed(&migration, now)), [[UNREADABLE]; 2]);
+    }
+
+    #[test]
+    fn known_change_outlasts_accepted_damage_until_it_is_listed_as_lost() {
+        let (mut migration, ada) =
+            (serde_json::from_str::<Migration>(OLD_RECORD).unwrap(), ["the user 'ada'".to_owned()]);
+        migration.fingerprints = users(&["ada"]);
+        resolve(&mut migration, None, &[UNREADABLE.to_owned()]);
+        migration.changed = ada.to_vec();
+        assert_eq!(changed(&migration, None), ada);
+
+        resolve(&mut migration, None, &ada);
+
+        assert_eq!(changed(&migration, None), [UNREADABLE]);
+        assert!(matches!(&migration.not_kept[..], [only] if only.contains("'ada'")));
     }
 
     #[test]

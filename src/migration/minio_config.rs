@@ -69,7 +69,30 @@ pub(super) struct MinioConfig {
     buckets: Option<Vec<String>>,
 }
 
+impl MinioSettings {
+    /// Returns, as `NAME=VALUE`, the variables that matter to a cluster which does not run with them.
+    #[must_use]
+    pub fn for_other_cluster(&self) -> Vec<String> {
+        let kinds = ["MINIO_API_", "MINIO_AUDIT_", "MINIO_COMPRESS", "MINIO_KMS_AUTO_"];
+        let matters = |name: &String| {
+            !self.applied.contains(name)
+                || self.rejected.iter().any(|it| it.0 == *name)
+                || kinds.iter().any(|it| name.starts_with(it))
+        };
+        let selected = self.variables.iter().filter(|it| matters(&it.0));
+        selected.map(|(name, value)| format!("{name}={}", value.0)).collect()
+    }
+}
+
 impl MinioConfig {
+    /// Adds MinIO's variables, which are given as `NAME=VALUE`.
+    pub(super) fn add_variables(&mut self, variables: &[String]) {
+        if let Some(source) = &mut self.source {
+            let pairs = variables.iter().filter_map(|it| it.split_once('='));
+            source.variables.extend(pairs.map(|(name, it)| (name.to_owned(), it.to_owned())));
+        }
+    }
+
     /// Returns whether only some origins may use the buckets.
     pub(super) fn restricts_origins(&self) -> bool {
         self.origins != ["**"]
@@ -159,7 +182,9 @@ impl Inventory {
     /// Decides which settings are kept, and lists the others. `settings` is given if a node takes
     /// MinIO's place.
     pub(super) fn judge_config(&mut self, settings: Option<&MinioSettings>) {
-        let Some(ServerConfig { stored, variables }) = self.config.source.take() else { return };
+        let Some(ServerConfig { stored, variables }) = self.config.source.take() else {
+            return self.list_public_kms(None);
+        };
         let none = MinioSettings::default();
         let node = settings.unwrap_or(&none);
         let given = node.variables.iter().map(|(name, it)| (name.clone(), it.0.clone()));
@@ -221,21 +246,18 @@ impl Inventory {
         }
     }
 
-    /// Names the public buckets, in which MinIO also serves SSE-KMS objects to anonymous requests.
+    /// Names the public buckets whose copies get SSE-KMS, and those in which MinIO also serves SSE-KMS
+    /// objects to anonymous requests.
     fn list_public_kms(&mut self, encrypts_all: Option<bool>) {
         let reason =
             "SSE-KMS objects need a signature here, as in Amazon S3; copy them with SSE-S3";
         for plan in &mut self.buckets {
-            let (mut is_public, mut uses_kms) = (false, encrypts_all == Some(true));
-            for change in &plan.changes {
-                match change {
-                    SettingsChange::PolicyAsGiven(policy, _) => is_public = policy.is_public(),
-                    SettingsChange::Encryption(Some(it)) => {
-                        uses_kms = it.under != DefaultKey::Cluster
-                    }
-                    _ => {}
-                }
-            }
+            let is_public = plan.policy().is_some_and(|it| it.is_public());
+            let default = plan.changes.iter().find_map(|change| match change {
+                SettingsChange::Encryption(Some(it)) => Some(it.under != DefaultKey::Cluster),
+                _ => None,
+            });
+            let uses_kms = default.or(encrypts_all) == Some(true);
             if is_public && uses_kms {
                 plan.drop_setting(LossKind::Access, "anonymous reads", reason);
             } else if is_public {

@@ -7,7 +7,7 @@ use http::{Method, header};
 use quorate_macros::boxed;
 use quorate_minio::iam_export::Export;
 use quorate_network::client::outbound::read_body;
-use quorate_network::client::s3::{RemoteError, S3Client, S3Request, XmlElement};
+use quorate_network::client::s3::{ListQuery, RemoteError, S3Client, S3Request, XmlElement};
 use quorate_registry::settings::{Ownership, SettingsChange};
 use quorate_sync::bucket_import::ImportError;
 use quorate_sync::bucket_import::migration::{LossKind, Source};
@@ -88,6 +88,18 @@ async fn export_iam(admin: &S3Client) -> Result<Option<Vec<u8>>, RemoteError> {
     Ok(zip.starts_with(b"PK").then(|| zip.into()))
 }
 
+/// Recognizes MinIO by an error code, if a proxy hides both its name and its admin API.
+#[boxed]
+async fn rejects_names_like_minio(client: &S3Client, buckets: &[String]) -> bool {
+    let Some(bucket) = buckets.first() else { return false };
+    let probe = ListQuery { prefix: "a//b", max_keys: Some(1), ..ListQuery::default() };
+    client
+        .for_bucket(bucket)
+        .list_objects(probe)
+        .await
+        .is_err_and(|it| it.code().starts_with("XMinio"))
+}
+
 /// Returns the region of a bucket that rejects requests for the region of `client`.
 #[boxed]
 async fn region_of(client: &S3Client, headers: &http::HeaderMap) -> Option<String> {
@@ -105,6 +117,8 @@ async fn region_of(client: &S3Client, headers: &http::HeaderMap) -> Option<Strin
 async fn judge_entries(plan: &mut BucketPlan, client: &S3Client) {
     let survey = survey_entries(&ExactPeer::over_s3(client.clone())).await;
     plan.kv = survey.map_or(plan.kv, |(mode, _)| mode);
+    // The first entry after the start is a change of the source.
+    plan.digest = plan.digest.wrapping_add(survey.is_none_or(|it| it.1).into());
     let reason = match survey {
         Some((_, false)) => return,
         Some((_, true)) => "copy them with 'quorate kv export'",
@@ -113,6 +127,26 @@ async fn judge_entries(plan: &mut BucketPlan, client: &S3Client) {
         }
     };
     plan.drop_setting(LossKind::Entries, "key-value entries", reason);
+}
+
+/// Lists the restrictions that a bucket's documents do not show. `head` is the response to HeadBucket.
+fn judge_owners(plan: &mut BucketPlan, product: Product, head: &http::HeaderMap) {
+    let is_amazon = head.get(header::SERVER).is_some_and(|it| it == "AmazonS3");
+    let heeds_acls = product == Product::Quorate && !head.contains_key("x-quorate-object-acls");
+    let has = |it| plan.changes.contains(&SettingsChange::Ownership(Some(it)));
+    let is_public = plan.policy().is_some_and(|it| it.is_public());
+    // Without a rule, other accounts may own objects, which the policy does not cover.
+    let may_have_owners = (is_amazon || heeds_acls)
+        && plan.policy().is_some()
+        && !has(Ownership::BucketOwnerEnforced);
+    if may_have_owners || has(Ownership::BucketOwnerPreferred) || has(Ownership::ObjectWriter) {
+        let reason = "the bucket's owner and policy govern every copy";
+        plan.drop_setting(LossKind::Access, "ACLs and owners of the objects", reason);
+    }
+    if is_public && is_amazon {
+        let reason = "the account may block the public policy, which takes effect here";
+        plan.drop_setting(LossKind::Access, "account's public access block", reason);
+    }
 }
 
 impl Inventory {
@@ -132,6 +166,7 @@ impl Inventory {
             _ if source.is_minio().await => Product::Minio,
             _ if export_iam(&admin.for_bucket("rustfs")).await?.is_some() => Product::Rustfs,
             Some(_) => Product::Minio,
+            None if rejects_names_like_minio(&admin, &names).await => Product::Minio,
             None => Product::Other,
         };
         self.read_identities(product, &export.unwrap_or_default(), root);
@@ -218,11 +253,7 @@ impl Inventory {
                 plan.drop_setting(LossKind::Access, "version IDs in the policy", reason);
             }
         }
-        let with_acls = [Ownership::BucketOwnerPreferred, Ownership::ObjectWriter];
-        if with_acls.iter().any(|it| plan.changes.contains(&SettingsChange::Ownership(Some(*it)))) {
-            let reason = "the bucket's owner and policy govern every copy";
-            plan.drop_setting(LossKind::Access, "ACLs and owners of the objects", reason);
-        }
+        judge_owners(plan, product, &headers);
         Ok(())
     }
 

@@ -20,9 +20,7 @@ use quorate_registry::{
     BucketRecord, CompressionMode, CreateBucket, Credential, OwnerId, Registry, RegistryError,
     TargetKind, Versioning, parse_target_arn,
 };
-use quorate_sync::bucket_import::migration::{
-    DirectoryKind, LossKind, Migration, SourceSpec, Stage,
-};
+use quorate_sync::bucket_import::migration::{LossKind, Migration, SourceSpec, Stage};
 use quorate_sync::bucket_import::{ImportError, Importer};
 use quorate_sync::sites::{Placements, Sites};
 
@@ -44,6 +42,8 @@ pub(super) struct StartOptions {
     pub(super) buckets: Vec<String>,
     /// The environment of MinIO, for a takeover.
     pub(super) environment: Option<MinioSettings>,
+    /// MinIO's variables as `NAME=VALUE`, for drives that are not taken over.
+    pub(super) variables: Vec<String>,
 }
 
 fn conflict<T>(reason: String) -> Result<T, ImportError> {
@@ -152,12 +152,24 @@ impl Migrator<'_> {
         let source = source
             .ok_or_else(|| ImportError::Invalid("name the source of the migration".to_owned()))?;
         let StartMigrationRequest {
-            owner, bandwidth, skip_unsupported, mut accept, buckets, ..
+            owner,
+            bandwidth,
+            skip_unsupported,
+            mut accept,
+            buckets,
+            variables,
+            ..
         } = request;
         accept.extend(skip_unsupported.then_some(LossKind::Settings));
         let bandwidth = bandwidth.filter(|rate| *rate > 0);
-        let options =
-            StartOptions { owner, bandwidth, accepted: accept, buckets, environment: None };
+        let options = StartOptions {
+            owner,
+            bandwidth,
+            accepted: accept,
+            buckets,
+            environment: None,
+            variables,
+        };
         self.start_from(source, &options).await
     }
 
@@ -188,22 +200,16 @@ impl Migrator<'_> {
             Inventory::read(&mut source, (&owner.access_key_id, &selected), &self.readers())
                 .await?;
         inventory.check_selection()?;
+        inventory.config.add_variables(&options.variables);
         inventory.judge_config(options.environment.as_ref());
         self.check_owners(&mut inventory);
         let earlier = continued(stored.as_deref(), &mut source)?;
         if let Some(earlier) = &earlier {
-            inventory.buckets.retain(|plan| !earlier.buckets.contains(&plan.name.to_string()));
+            self.remove_migrated(&mut inventory, earlier);
         }
-        if earlier.as_ref().is_some_and(|it| it.stage == Stage::Running) {
-            inventory.identities = None;
-            // A takeover has its origins from MinIO's variables, which are unknown here.
-            if source.kind().is_some_and(DirectoryKind::is_taken_over) {
-                inventory.config.origins.clear();
-            }
-            let known = earlier.iter().flat_map(|it| &it.not_kept);
-            inventory.not_kept.retain(|(kind, what)| {
-                *kind == LossKind::Buckets && !known.clone().any(|it| it.starts_with(what))
-            });
+        for plan in &mut inventory.buckets {
+            let existing = registry.bucket(plan.name.as_str()).filter(|it| !is_migrating(it));
+            existing.inspect(|bucket| plan.list_inherited(&bucket.settings));
         }
         if let Some(identities) = &mut inventory.identities {
             identities
@@ -241,6 +247,26 @@ impl Migrator<'_> {
         self.create_all(inventory, &owner.owner, options).await?;
         log::info!(source = %record.source, buckets = plan.buckets.len(), "migration started");
         Ok(MigrationPlan { started: true, ..plan })
+    }
+
+    /// Leaves in `inventory` only what a repeated start adds to the `earlier` one.
+    fn remove_migrated(&self, inventory: &mut Inventory, earlier: &Migration) {
+        inventory.buckets.retain(|plan| !earlier.buckets.contains(&plan.name.to_string()));
+        if earlier.stage != Stage::Running {
+            return;
+        }
+        inventory.identities = None;
+        // The origins may come from variables of MinIO that only the first start had.
+        if let Some(kind) = earlier.source.kind() {
+            let first = earlier.buckets.first().filter(|_| !kind.is_taken_over());
+            let inherited = first.and_then(|bucket| {
+                Some(self.registry().default_cors()?.rule_of(bucket)?.origins.clone())
+            });
+            inventory.config.origins = inherited.unwrap_or_default();
+        }
+        inventory.not_kept.retain(|(kind, what)| {
+            *kind == LossKind::Buckets && !earlier.not_kept.iter().any(|it| it.starts_with(what))
+        });
     }
 
     fn record_of(

@@ -30,7 +30,9 @@ pub const MIGRATION_GUIDE: &str = "docs/guides/migrating-from-minio.md";
 
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// The time for which a hung drive can delay a restart.
-const SETTINGS_TIMEOUT: Duration = Duration::from_secs(60);
+pub(super) const SETTINGS_TIMEOUT: Duration = Duration::from_secs(60);
+/// The time for which a node waits until the leader has added MinIO's new buckets, which it may refuse.
+const NEW_BUCKETS_TIMEOUT: Duration = Duration::from_secs(10);
 const INTERRUPTED: &str = "the takeover of MinIO's drives was interrupted before it created all \
                            buckets; restart the server with --take-over";
 
@@ -48,6 +50,15 @@ fn refusal(plan: &MigrationPlan, accepted: &[LossKind]) -> String {
          this, or accept it with --skip-unsupported={kinds} (QUORATE_SKIP_UNSUPPORTED={kinds}); see {MIGRATION_GUIDE}",
         plan.not_kept.join("\n- ")
     )
+}
+
+/// Returns whether these changes of the source keep the ports closed at a start.
+fn blocks(changed: &[String]) -> bool {
+    changed.iter().any(|it| it != UNRECORDED)
+}
+
+fn has_new_buckets(inventory: &Inventory, migration: &Migration) -> bool {
+    inventory.buckets.iter().any(|plan| migration.buckets.iter().all(|it| it != plan.name.as_str()))
 }
 
 impl TakeOver {
@@ -122,14 +133,9 @@ impl Migrator<'_> {
     ) -> bool {
         let is_takeover =
             |it: &Migration| it.source.kind().is_some_and(DirectoryKind::is_taken_over);
-        let current = || {
-            self.importer
-                .migration()
-                .ok()
-                .flatten()
-                .filter(|it| it.stage != Stage::Preparing || !is_takeover(it))
-        };
-        let Some(migration) = current().filter(|_| is_closed.load(Ordering::Relaxed)) else {
+        let migration = self.importer.migration().ok().flatten();
+        let migration = migration.filter(|it| it.stage != Stage::Preparing || !is_takeover(it));
+        let Some(migration) = migration.filter(|_| is_closed.load(Ordering::Relaxed)) else {
             return !is_closed.load(Ordering::Relaxed);
         };
         let clock = &*self.catalog.coordinator().context().clock;
@@ -137,40 +143,79 @@ impl Migrator<'_> {
             let source = self.source_after_restart(request, &migration).await;
             let source = source.unwrap_or_else(|_| migration.source.clone());
             let (inventory, _) = self.reread(source.clone(), &migration.selected).await?;
-            Ok::<_, ImportError>((inventory.map(|it| it.fingerprints), source))
+            Ok::<_, ImportError>((inventory, source))
         });
-        // Failed drives must not keep the copies from being served.
-        let now = match migration.stage {
-            Stage::Running if is_takeover(&migration) => {
-                timeout_at(clock, deadline_in(clock, SETTINGS_TIMEOUT), read).await
+        if migration.stage == Stage::Running && is_takeover(&migration) {
+            // Failed drives must not keep the copies from being served, unless a change is known.
+            let read = timeout_at(clock, deadline_in(clock, SETTINGS_TIMEOUT), read).await;
+            let read = read.and_then(Result::ok);
+            if let Some((inventory, source)) = &read {
+                self.record_changes(&migration, source, inventory.as_ref()).await;
             }
-            _ => None,
-        };
-        if let Some(Ok((now, source))) = now
-            && let subjects = changed(&migration, now.as_ref())
-            && subjects.iter().any(|it| it != UNRECORDED)
-        {
-            log::error!(
-                "the S3 port stays closed, because MinIO has changed {} since the takeover; see 'quorate migrate status'",
-                subjects.join(", ")
-            );
-            // The operator must see the new losses, on the drives of this start, before accepting them.
-            drop(
-                self.importer
-                    .edit_migration(Stage::Running, &|it| it.source = source.clone())
-                    .await,
-            );
-            drop(self.compare_settings(&[]).await);
-            let record = |stored: &mut Migration| stored.changed = changed(stored, now.as_ref());
-            while self.importer.edit_migration(Stage::Running, &record).await.is_err() {
+            while self.importer.migration().ok().flatten().is_some_and(|it| blocks(&it.changed)) {
                 clock.sleep(RETRY_DELAY).await;
             }
-            while current().is_some_and(|it| it.changed.iter().any(|it| it != UNRECORDED)) {
-                clock.sleep(RETRY_DELAY).await;
+            if let (Some(request), Some((Some(inventory), source))) = (request, &read) {
+                self.await_new_buckets(inventory, source, &request.options).await;
             }
         }
         is_closed.store(false, Ordering::Relaxed);
         true
+    }
+
+    /// Records the changes of MinIO's settings and identities, or that MinIO has undone them.
+    #[boxed]
+    async fn record_changes(
+        &self,
+        migration: &Migration,
+        source: &SourceSpec,
+        inventory: Option<&Inventory>,
+    ) {
+        let (importer, now) = (self.importer, inventory.map(|it| &it.fingerprints));
+        let subjects = changed(migration, now);
+        if blocks(&subjects) {
+            log::error!(
+                "the S3 port stays closed, because MinIO has changed {} since the takeover; see 'quorate migrate status'",
+                subjects.join(", ")
+            );
+        } else if !blocks(&migration.changed) {
+            return;
+        }
+        // The operator must see the new losses, on the drives of this start, before accepting them.
+        drop(importer.edit_migration(Stage::Running, &|it| it.source = source.clone()).await);
+        drop(self.compare_settings(&[]).await);
+        let clock = &self.catalog.coordinator().context().clock;
+        let record = |stored: &mut Migration| stored.changed = changed(stored, now);
+        while importer.edit_migration(Stage::Running, &record).await.is_err() {
+            clock.sleep(RETRY_DELAY).await;
+        }
+    }
+
+    /// Gives the leader time to add MinIO's new buckets, before a client misses one or takes its name.
+    #[boxed]
+    async fn await_new_buckets(
+        &self,
+        inventory: &Inventory,
+        source: &SourceSpec,
+        options: &StartOptions,
+    ) {
+        let clock = &*self.catalog.coordinator().context().clock;
+        let deadline = deadline_in(clock, NEW_BUCKETS_TIMEOUT);
+        // The targets that variables define may not exist yet, so a lost setting is not final.
+        let mut options = options.clone();
+        options.accepted.retain(|it| *it != LossKind::Settings);
+        while let Ok(Some(current)) = self.importer.migration()
+            && has_new_buckets(inventory, &current)
+            && clock.monotonic() < deadline
+        {
+            // `update_take_over` repeats this, and reports a refusal.
+            if self.importer.leads_migration()
+                && self.start_from(source.clone(), &options).await.is_ok()
+            {
+                return;
+            }
+            clock.sleep(RETRY_DELAY).await;
+        }
     }
 
     /// Sets `is_closed` whenever a later comparison finds changed settings, which a slow drive may have
@@ -288,8 +333,7 @@ impl Migrator<'_> {
         options: &StartOptions,
     ) -> Result<(), ImportError> {
         let (inventory, _) = self.reread(source.clone(), &current.selected).await?;
-        let plans = inventory.map(|it| it.buckets).unwrap_or_default();
-        if plans.iter().all(|plan| current.buckets.iter().any(|it| it == plan.name.as_str())) {
+        if !inventory.is_some_and(|it| has_new_buckets(&it, current)) {
             return Ok(());
         }
         match self.start_from(source, options).await {

@@ -90,6 +90,10 @@ impl LocalNode for Node {
         self.importer.get()
     }
 
+    fn awaits_take_over(&self) -> bool {
+        self.awaits_take_over.load(std::sync::atomic::Ordering::Relaxed)
+    }
+
     fn replicator(&self) -> Option<&Arc<Replicator>> {
         self.replicator.get()
     }

@@ -17,11 +17,15 @@ import pytest
 
 from answers import attempt
 from cluster import Node
+from content import MIB, data
 from kv import Kv
 from minio_clients import Shell
-from minio_server import ROOT, Minio, s3_client, statement
+from minio_server import ROOT, VARIABLES, Minio, s3_client, statement
+from replicas import add_target, catch_up, end_second, new_bucket, replicate, rule
 from storage_servers import SERVERS
 from test_salvage import salvage
+from test_takeover import put_backdated
+from test_takeover_settings import PAGE, STRANGER, allows
 
 FOREIGN_KEY = ("foreign", "foreign-secret")
 DATE = "2024-01-01T00:00:00.000Z"
@@ -48,6 +52,13 @@ class ForeignStore(http.server.BaseHTTPRequestHandler):
     """A store with buckets in two regions, a forbidden bucket, and the admin API of RustFS if `is_rustfs`."""
 
     is_rustfs = False
+    # Whether it rejects an empty path segment, which shows a MinIO behind a proxy.
+    is_minio = False
+    # Whether it calls itself Amazon S3, and has public buckets without ownership controls.
+    is_amazon = False
+
+    def version_string(self) -> str:
+        return "AmazonS3" if self.is_amazon else "foreign"
 
     def log_message(self, *_: Any) -> None:
         pass
@@ -63,7 +74,7 @@ class ForeignStore(http.server.BaseHTTPRequestHandler):
         url = urllib.parse.urlsplit(self.path)
         bucket, _, key = url.path[1:].partition("/")
         query = dict(urllib.parse.parse_qsl(url.query, keep_blank_values=True))
-        region = "eu-west-1" if bucket == "far" else "us-east-1"
+        region = "eu-west-1" if bucket == "far" and not self.is_minio else "us-east-1"
         if not bucket:
             names = "".join(f"<Bucket><Name>{it}</Name></Bucket>" for it in ("far", "forbidden", "near"))
             self.answer(200, f"<ListAllMyBucketsResult><Buckets>{names}</Buckets></ListAllMyBucketsResult>".encode())
@@ -89,8 +100,10 @@ class ForeignStore(http.server.BaseHTTPRequestHandler):
             headers = {"ETag": etag, "Last-Modified": "Mon, 01 Jan 2024 00:00:00 GMT", "x-amz-tagging-count": "1"}
             self.answer(200, b"data", headers | {f"x-amz-meta-{name}": it for name, it in METADATA.items()})
         elif "policy" in query:
-            deny = statement("Deny", ["s3:PutObject"], f"{bucket}/ro/*")
-            self.answer(200, policy({**deny, "Principal": "*"}).encode())
+            rule = statement("Allow" if self.is_amazon else "Deny", ["s3:PutObject"], f"{bucket}/ro/*")
+            self.answer(200, policy({**rule, "Principal": "*"}).encode())
+        elif self.is_minio and "//" in query.get("prefix", ""):
+            self.answer(400, b"<Error><Code>XMinioInvalidObjectName</Code></Error>")
         elif "list-type" in query:
             fields = f"<Key>object</Key><Size>4</Size><ETag>{etag}</ETag><LastModified>{DATE}</LastModified>"
             is_listed = "object".startswith(query.get("prefix", "")) and query.get("start-after", "") < "object"
@@ -103,8 +116,8 @@ class ForeignStore(http.server.BaseHTTPRequestHandler):
 
 
 @contextlib.contextmanager
-def foreign_store(*, is_rustfs: bool) -> Iterator[list[str]]:
-    handler = type("Handler", (ForeignStore,), {"is_rustfs": is_rustfs})
+def foreign_store(**kind: bool) -> Iterator[list[str]]:
+    handler = type("Handler", (ForeignStore,), kind)
     with http.server.ThreadingHTTPServer(("127.0.0.1", 0), handler) as server:
         threading.Thread(target=server.serve_forever, daemon=True).start()
         try:
@@ -118,7 +131,7 @@ def test_two_regions_system_tags_and_many_metadata_entries_arrive(
 ) -> None:
     monkeypatch.setattr(http.client, "_MAXHEADERS", 1000)
     node = new_cluster(1).nodes[0]
-    with foreign_store(is_rustfs=False) as store:
+    with foreign_store() as store:
         (loss,) = losses(node, *store)
         assert "the bucket 'forbidden'" in loss
         node.cli("migrate", "start", *store, "--skip-unsupported=buckets")
@@ -139,6 +152,11 @@ def test_a_deny_of_rustfs_still_binds_signed_requests(new_cluster: Any) -> None:
         node.cli("migrate", "start", *store, "--skip-unsupported=buckets,access,hidden-keys")
 
         assert attempt(node.s3().put_object, Bucket="near", Key="ro/new") == {"Error": 403}
+
+
+def test_minio_is_recognized_without_its_name_and_its_admin_api(new_cluster: Any) -> None:
+    with foreign_store(is_minio=True) as store:
+        assert any("report/page" in it for it in losses(new_cluster(1).nodes[0], *store))
 
 
 @pytest.mark.lengthy
@@ -162,6 +180,143 @@ def test_the_entries_of_another_cluster_are_listed(new_cluster: Any) -> None:
 
     assert Kv(old).delete("entries", "key").status < 300
     assert losses(new, *source(old.endpoint, old.cluster.key)) == []
+
+    new.cli("migrate", "start", *source(old.endpoint, old.cluster.key))
+    assert Kv(old).put("objects", "late", b"value").status < 300
+    blocked = new.cli("migrate", "finish", "--yes")
+    assert blocked.returncode == 3 and "quorate kv export" in blocked.stdout
+
+
+def test_the_policy_of_an_existing_bucket_is_listed(new_cluster: Any) -> None:
+    old, new = new_cluster(1).nodes[0], new_cluster(1).nodes[0]
+    for node in (old, new):
+        node.s3().create_bucket(Bucket="private")
+    allow = statement("Allow", ["s3:GetObject"], "private/*")
+    new.s3().put_bucket_policy(Bucket="private", Policy=policy({**allow, "Principal": "*"}))
+
+    refused = new.cli("migrate", "start", *source(old.endpoint, old.cluster.key), check=False)
+
+    assert refused.returncode == 1 and "'private': it exists here with a policy" in refused.stdout
+
+
+def test_replaced_metadata_is_no_change_of_the_source(new_cluster: Any) -> None:
+    old, new = new_cluster(1).nodes[0], new_cluster(1).nodes[0]
+    at = {"Bucket": new_bucket(old.s3()), "Key": "key"}
+    old.s3().put_object(**at, Body=b"data")
+    end_second()
+    new.cli("migrate", "start", *source(old.endpoint, old.cluster.key))
+
+    new.s3().copy_object(**at, CopySource=at, Metadata={"a": "b"}, MetadataDirective="REPLACE")
+
+    assert new.cli("migrate", "finish", "--yes").returncode == 0
+
+
+def test_a_second_import_leaves_the_copies_of_the_first_alone(new_cluster: Any) -> None:
+    old, new = new_cluster(1).nodes[0], new_cluster(1).nodes[0]
+    origins = [new_bucket(old.s3()) for _ in range(2)]
+    for name in origins:
+        old.s3().put_object(Bucket=name, Key="key", Body=name.encode())
+        add_target(new, old.endpoint, name, old.cluster.key)
+        end_second()
+
+    for name in reversed(origins):
+        new.cli("bucket", "import", "merged", "--from", name)
+        assert new.cli("bucket", "import", "finish", "merged").returncode == 0
+
+    assert new.s3().get_object(Bucket="merged", Key="key")["Body"].read() == origins[1].encode()
+
+
+def test_restrictions_that_amazon_does_not_show_are_listed(new_cluster: Any) -> None:
+    with foreign_store(is_amazon=True) as store:
+        listed = "\n".join(losses(new_cluster(1).nodes[0], *store, "--bucket", "near"))
+
+    assert "owners of the objects" in listed and "account's public access block" in listed
+
+
+def test_a_replica_does_not_hide_the_uncopied_versions_of_its_key(new_cluster: Any) -> None:
+    old, new, other = (new_cluster(1).nodes[0] for _ in range(3))
+    bucket = new_bucket(old.s3(), versioned=True)
+    old.s3().put_object(Bucket=bucket, Key="a", Body=data(1, MIB))
+    version = old.s3().put_object(Bucket=bucket, Key="key", Body=data(2, MIB))["VersionId"]
+    new.cli("migrate", "start", *source(old.endpoint, old.cluster.key), "--bandwidth", "1")
+    sender = new_bucket(other.s3(), versioned=True)
+    replicate(other.s3(), sender, rule(add_target(other, new.endpoint, bucket, new.cluster.key)))
+
+    other.s3().put_object(Bucket=sender, Key="key", Body=b"replica")
+    catch_up(other, sender)
+
+    assert new.s3().get_object(Bucket=bucket, Key="key", VersionId=version)["Body"].read() == data(2, MIB)
+    assert new.s3().get_object(Bucket=bucket, Key="key")["Body"].read() == b"replica"
+
+
+@pytest.mark.lengthy
+@pytest.mark.needs("minio", "mc")
+def test_an_import_reports_an_overwrite_with_an_earlier_date(new_cluster: Any, tmp_path: pathlib.Path) -> None:
+    node = new_cluster(1).nodes[0]
+    with Minio("2025", [str(tmp_path / "drive")], tmp_path / "minio") as minio:
+        minio.s3.create_bucket(Bucket="photos")
+        minio.s3.put_object(Bucket="photos", Key="key", Body=b"first")
+        add_target(node, minio.endpoint, "photos", ROOT)
+        node.cli("bucket", "import", "photos", "--from", "photos")
+        assert node.s3().get_object(Bucket="photos", Key="key")["Body"].read() == b"first"
+        put_backdated(minio, Bucket="photos", Key="key")
+
+        finished = node.cli("bucket", "import", "finish", "photos", check=False)
+
+    assert finished.returncode != 0 and "written a version" in finished.stdout + finished.stderr
+
+
+@pytest.mark.parametrize("versioning", ["Enabled", None])
+def test_uncopied_objects_with_a_kms_key_need_a_signature(new_cluster: Any, versioning: str | None) -> None:
+    old, new = new_cluster(1).nodes[0], new_cluster(1).nodes[0]
+    s3, at, body = old.s3(), {"Bucket": "public"}, data(1, 5 * MIB)
+    s3.create_bucket(**at)
+    if versioning:
+        s3.put_bucket_versioning(**at, VersioningConfiguration={"Status": versioning})
+    s3.put_bucket_policy(**at, Policy=policy({**statement("Allow", ["s3:GetObject"], "public/*"), "Principal": "*"}))
+    old.cli("encryption", "create", "private")
+    keys = {"default": {}, "named": {"SSEKMSKeyId": "private"}}
+    for key, named in keys.items():
+        s3.put_object(**at, Key=key, Body=body, ServerSideEncryption="aws:kms", **named)
+    s3.put_object(**at, Key="plain", Body=body)
+
+    new.cli("migrate", "start", *source(old.endpoint, old.cluster.key), "--bandwidth", "1")
+
+    anonymous = s3_client(new.endpoint, None)
+    assert anonymous.get_object(**at, Key="plain")["Body"].read() == body
+    for key in keys:
+        assert attempt(anonymous.get_object, **at, Key=key) == {"Error": 400}
+        assert new.s3().get_object(**at, Key=key)["Body"].read() == body
+    default = {"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "aws:kms"}}
+    s3.put_bucket_encryption(**at, ServerSideEncryptionConfiguration={"Rules": [default]})
+    assert any("anonymous reads" in it for it in losses(new, *source(old.endpoint, old.cluster.key)))
+
+
+@pytest.mark.lengthy
+@pytest.mark.needs("minio", "mc")
+def test_drives_on_a_node_obey_minios_variables_and_keep_that_node_running(
+    new_cluster: Any, tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    first, second, _ = new_cluster(3).nodes
+    drive = str(tmp_path / "drive")
+    with Minio("2025", [drive], tmp_path / "minio") as minio:
+        minio.mc(f"mc admin user svcacct add store {ROOT[0]} --access-key robot --secret-key a-secret")
+        minio.mc("mc mb store/photos store/later")
+        minio.s3.put_object(Bucket="photos", Key="a", Body=data(1, MIB))
+    for name, value in {**VARIABLES, "MINIO_API_ROOT_ACCESS": "off", "MINIO_API_CORS_ALLOW_ORIGIN": PAGE}.items():
+        monkeypatch.setenv(name, value)
+
+    refused = first.cli("migrate", "start", drive, check=False)
+    assert refused.returncode == 1 and "--skip-unsupported=access" in refused.stdout and "ROOT_ACCESS" in refused.stdout
+    first.cli("migrate", "start", drive, "--skip-unsupported=access", "--bandwidth", "1", "--bucket", "photos")
+    monkeypatch.delenv("MINIO_API_CORS_ALLOW_ORIGIN")
+    first.cli("migrate", "start", drive, "--bandwidth", "1", "--bucket", "later")
+
+    assert attempt(s3_client(first.endpoint, ("robot", "a-secret")).list_buckets) == {"Error": 403}
+    for bucket in ("photos", "later"):
+        assert [allows(first.endpoint, bucket, origin) for origin in (PAGE, STRANGER)] == [True, False]
+    assert "photos" in second.cli("node", "ok-to-stop", "n1", check=False).stdout
+    assert "photos" not in second.cli("node", "ok-to-stop", "n3", check=False).stdout
 
 
 @pytest.mark.lengthy

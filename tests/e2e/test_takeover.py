@@ -339,6 +339,7 @@ def test_freeing_after_a_return_spares_and_reports_the_changes(new_takeover: Any
     assert (it.drives[0] / "photos/unchanged").exists()
     if remedy == "delete":
         it.s3.delete_object(Bucket="photos", Key="deleted", VersionId=old["deleted"])
+        it.server.cli("migrate", "compare", check=False)
     else:
         it.server.cli("migrate", "compare", "--skip-failed=changes", check=False)
     until(lambda: not (it.drives[0] / "photos/unchanged").exists(), PATIENCE_SECONDS, it.server.tail)
@@ -446,7 +447,7 @@ def test_access_that_minio_withdrew_after_a_return_is_not_served(new_takeover: A
     accepted = it.server.cli("migrate", "compare", "--skip-failed=changes", check=False)
     assert accepted.returncode == 3 and "the user 'ada'" in accepted.stderr and "photos/a" in accepted.stdout
     it.server.wait_ready()
-    until(lambda: "Body" in attempt(it.s3.get_object, Bucket="late", Key="b"), PATIENCE_SECONDS, it.server.tail)
+    assert it.s3.get_object(Bucket="late", Key="b")["Body"].read() == b"b"
     assert_same(answers(it.server.s3_url), expected)
     users = map(json.loads, it.minio.mc("mc admin user ls new --json").splitlines())
     enabled = {user["accessKey"] for user in users if user["userStatus"] == "enabled"}
@@ -492,8 +493,11 @@ def test_changes_that_a_later_comparison_finds_close_the_port(new_takeover: Any)
     assert it.migrate("compare", code=3)["changed"] == ["the user 'bob'"]
 
     until(lambda: attempt(it.s3.list_buckets) == {"Error": 503}, PATIENCE_SECONDS, it.server.tail)
+    until(lambda: "serves no clients" in it.server.cli("status", check=False).stdout, PATIENCE_SECONDS, it.server.tail)
+    assert "HEALTH_CRITICAL" in it.server.cli("status", check=False).stdout
     it.migrate("compare", "--skip-failed=changes")
     until(lambda: "Buckets" in attempt(it.s3.list_buckets), PATIENCE_SECONDS, it.server.tail)
+    until(lambda: "IMPORT_STALLED" not in it.server.cli("status", check=False).stdout, PATIENCE_SECONDS, it.server.tail)
 
 
 def test_policies_cover_versions_as_in_minio(new_takeover: Any) -> None:

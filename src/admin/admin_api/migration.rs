@@ -22,6 +22,9 @@ pub struct StartMigrationRequest {
     pub ca_pem: Option<String>,
     /// The value of `MINIO_KMS_SECRET_KEY`, for drives.
     pub kms_key: Option<String>,
+    /// MinIO's other variables as `NAME=VALUE`, for drives.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub variables: Vec<String>,
     /// The access key ID of the credential whose account receives the buckets and identities.
     pub owner: Option<String>,
     /// The limit on each bucket's background copy in bytes per second; `null` for no limit.

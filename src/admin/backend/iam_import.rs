@@ -113,8 +113,11 @@ fn withdraw_policy(
     let is_known = replacement.is_some() || BUILT_IN.iter().any(|it| it.0 == name);
     let new = edit.policy_by_name(name).ok().filter(|_| is_known).map(|it| it.reference());
     holders.iter().try_for_each(|it| match &new {
-        Some(new) => edit.attach_policy(it.kind, &it.name, new),
-        None => edit.disable(it.kind, &it.name),
+        // MinIO has no roles, so it does not say that one may have the built-in policy.
+        Some(new) if replacement.is_some() || it.kind != IdentityKind::Role => {
+            edit.attach_policy(it.kind, &it.name, new)
+        }
+        _ => edit.disable(it.kind, &it.name),
     })
 }
 

@@ -75,6 +75,9 @@ pub trait LocalNode: Send + Sync + 'static {
     /// Returns the importer of buckets, once it has started.
     fn importer(&self) -> Option<&Arc<Importer>>;
 
+    /// Returns whether a takeover keeps clients out.
+    fn awaits_take_over(&self) -> bool;
+
     /// Returns the replicator of buckets, once it has started.
     fn replicator(&self) -> Option<&Arc<Replicator>>;
 

@@ -171,7 +171,11 @@ impl dyn LocalNode {
                     ..obstacle("NO_METADATA_QUORUM", summary, next)
                 });
             }
-            let names = view.take_unavailable(&mut buckets);
+            let mut names = view.take_unavailable(&mut buckets);
+            let uncopied = buckets.extract_if(.., |bucket| {
+                self.importer().is_some_and(|it| it.has_uncopied_only_on(bucket, &view.down))
+            });
+            names.extend(uncopied.map(|bucket| bucket.name.to_string()));
             if !names.is_empty() {
                 let count = counted(names.len() as u64, "bucket");
                 let summary =

@@ -132,7 +132,11 @@ pub(super) async fn run(global: &GlobalArgs, command: MigrateCommand) -> anyhow:
         }
         MigrateCommand::Start { source, owner, bandwidth, skip_unsupported } => {
             let accept = losses::planned(&skip_unsupported)?;
-            let request = StartMigrationRequest { owner, bandwidth, accept, ..source.request()? };
+            let mut request =
+                StartMigrationRequest { owner, bandwidth, accept, ..source.request()? };
+            if !request.directories.is_empty() {
+                request.variables = minio_variables()?.for_take_over()?.for_other_cluster();
+            }
             let plan = admin()?.call(endpoints::START_MIGRATION, [], &request).await?;
             let exit = if plan.started { Exit::Ok } else { Exit::Failed };
             return Ok(Report::formatted(output, &plan, |it| output::start(it, &request.accept))?

@@ -135,7 +135,8 @@ pub(super) fn start(plan: &MigrationPlan, accepted: &[LossKind]) -> String {
 pub(super) fn summary(status: &MigrationStatus) -> String {
     let mut text = format!("The migration from {} is {}", status.source, status.state.name());
     let is_counted = status.buckets.iter().all(|it| it.total_keys.is_some());
-    if status.state == MigrationState::Copying && is_counted {
+    let is_comparing = status.state == MigrationState::Comparing && status.remaining_bytes > 0;
+    if is_counted && (status.state == MigrationState::Copying || is_comparing) {
         text += &format!(": {} remain", ByteCount(status.remaining_bytes));
         text.extend(
             status

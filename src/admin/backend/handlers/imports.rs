@@ -87,6 +87,7 @@ async fn start(
     let StartImportRequest { from, owner, bandwidth, manual_finish, again, skip_unsupported } =
         input?;
     audit::parameter("from", &from);
+    audit::parameter("skip_unsupported", &skip_unsupported.to_string());
     let (importer, (registry, _)) = (importer(&control)?, control.identity_registry()?);
     let earlier = registry.bucket(&name).and_then(|bucket| importer.status(&bucket));
     let (has_lock, warnings) = match earlier.filter(|status| status.target == from) {

@@ -233,13 +233,12 @@ health_codes! {
             mark it out and restore its redundancy. The finding states the reason.",
         action: "Start the member or replace it. `quorate node list` shows the reason for each \
             member.";
-    ImportStalled = "IMPORT_STALLED", Warning,
-        meaning: "The import of a bucket cannot finish. Either its origin is unreachable, in which \
-            case listings and requests for objects that were not copied yet fail with 503, or some \
-            objects cannot be copied or are newer in the origin.",
-        action: "Run `quorate bucket import status NAME`, which shows the error or the keys. Restore \
-            the origin, or upload or delete the listed keys. Then run `quorate bucket import finish \
-            NAME`.";
+    ImportStalled = "IMPORT_STALLED", Conditional,
+        meaning: "An import or a migration cannot finish. Either its source is unreachable, so that \
+            listings and uncopied objects fail with 503, or something cannot be copied or has \
+            changed in the source. The finding is critical while a takeover serves no clients.",
+        action: "Run `quorate bucket import status NAME` or `quorate migrate status`, which show the \
+            cause. Restore the source, or upload or delete the listed keys. Then finish again.";
     LdapUnreachable = "LDAP_UNREACHABLE", Warning,
         meaning: "A node cannot connect to the LDAP server, bind as `ldap.bind_dn` or search for \
             users and groups. LDAP sign-ins can fail on that node, but existing credentials keep \

@@ -1,8 +1,9 @@
 //! Health findings about the imports of buckets.
 
 use quorate_base::types::counted;
+use quorate_sync::bucket_import::migration::Stage;
 
-use crate::admin_api::Finding;
+use crate::admin_api::{Finding, HealthLevel};
 use crate::backend::LocalNode;
 
 use super::codes::HealthCode;
@@ -27,7 +28,28 @@ impl dyn LocalNode {
                 ),
             })
         });
-        findings.chain(self.uncopied_finding()).collect()
+        findings.chain(self.migration_finding()).chain(self.uncopied_finding()).collect()
+    }
+
+    /// Returns a finding if a migration as a whole is held up, which keeps clients out of a takeover.
+    fn migration_finding(&self) -> Option<Finding> {
+        let migration = self.importer()?.migration().ok()??;
+        let is_closed = self.awaits_take_over();
+        let cause = match (migration.stage, migration.changed.first()) {
+            (Stage::Preparing, _) if is_closed => "it has not created all buckets".to_owned(),
+            (Stage::Running, Some(first)) => format!("the source has changed {first}"),
+            _ => return None,
+        };
+        let (level, effect) = match is_closed {
+            true => (HealthLevel::Critical, "the takeover serves no clients"),
+            false => (HealthLevel::Warn, "the migration cannot finish"),
+        };
+        let summary = format!("{effect}, because {cause}");
+        Some(HealthCode::ImportStalled.conditional_finding(
+            level,
+            summary,
+            "quorate migrate status",
+        ))
     }
 
     /// Returns a finding if the objects that a takeover has not copied yet have lost drives.

@@ -27,6 +27,10 @@ impl HeadBucket {
         reply::set(&mut reply, "x-amz-bucket-region", &call.shared.region);
         // Report the bucket's default consistency level.
         reply::set(&mut reply, "x-quorate-level", &call.bucket()?.level.to_string());
+        // A bucket without ownership controls can have either setting.
+        if !call.bucket()?.settings.heeds_object_acls() {
+            reply::set(&mut reply, "x-quorate-object-acls", "off");
+        }
         Ok(reply)
     }
 }
