@@ -184,8 +184,10 @@ impl Migrator<'_> {
             false => &[],
         };
         let read = self.reread(migration.source.clone(), &migration.selected);
-        let read = match migration.source.kind().is_some_and(DirectoryKind::is_taken_over) {
-            // The operator must be able to open the ports although a drive hangs.
+        let is_takeover = migration.source.kind().is_some_and(DirectoryKind::is_taken_over);
+        let read = match is_takeover && !resolved.is_empty() {
+            // The operator must be able to open the ports although a drive hangs. Any other comparison
+            // waits, because slow drives must not hide a change.
             true => {
                 let clock = &*self.catalog.coordinator().context().clock;
                 let hung = || Err(ImportError::Invalid("MinIO's drives do not respond".to_owned()));
@@ -207,7 +209,7 @@ impl Migrator<'_> {
             && !changed(&migration, Some(&inventory.fingerprints)).is_empty()
         {
             inventory.judge_config(None);
-            if migration.source.kind().is_some_and(DirectoryKind::is_taken_over) {
+            if is_takeover {
                 self.copy_again(&migration, inventory, resolved).await?;
             }
             losses = inventory.plan(&self.event_targets(), &[]).not_kept;

@@ -48,6 +48,8 @@ pub struct MinioSettings {
     pub rejected: Vec<(String, String)>,
     /// The variables, and thus the stored keys, whose equivalent the node's own configuration sets.
     pub replaced: Vec<&'static str>,
+    /// The buckets that the variables make public.
+    pub public_buckets: Vec<String>,
     /// Whether no variable gives the root credential.
     pub has_default_root: bool,
     /// The directory of the certificate with which it served HTTPS.
@@ -267,6 +269,12 @@ impl Inventory {
     }
 
     fn judge_environment(&mut self, node: &MinioSettings) {
+        for plan in self.buckets.iter_mut().filter(|it| it.policy().is_none()) {
+            if node.public_buckets.iter().any(|it| it == plan.name.as_str()) {
+                let reason = "MINIO_DEFAULT_BUCKETS or QUORATE_BUCKETS would make it public; remove its suffix there";
+                plan.drop_setting(LossKind::Access, "privacy", reason);
+            }
+        }
         if node.has_default_root {
             let text = "MinIO's root credential: no variable names it, so MinIO ran with \
                         minioadmin:minioadmin, but Quorate would generate another; set \

@@ -183,8 +183,11 @@ impl Migrator<'_> {
         }
         // The operator must see the new losses, on the drives of this start, before accepting them.
         drop(importer.edit_migration(Stage::Running, &|it| it.source = source.clone()).await);
-        drop(self.compare_settings(&[]).await);
-        let clock = &self.catalog.coordinator().context().clock;
+        let clock = &*self.catalog.coordinator().context().clock;
+        drop(
+            timeout_at(clock, deadline_in(clock, SETTINGS_TIMEOUT), self.compare_settings(&[]))
+                .await,
+        );
         let record = |stored: &mut Migration| stored.changed = changed(stored, now);
         while importer.edit_migration(Stage::Running, &record).await.is_err() {
             clock.sleep(RETRY_DELAY).await;

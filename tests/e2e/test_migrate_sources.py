@@ -226,6 +226,20 @@ def test_a_second_import_leaves_the_copies_of_the_first_alone(new_cluster: Any) 
     assert new.s3().get_object(Bucket="merged", Key="key")["Body"].read() == origins[1].encode()
 
 
+def test_a_write_that_returns_to_the_origin_blocks_no_import(new_cluster: Any) -> None:
+    old, new = new_cluster(1).nodes[0], new_cluster(1).nodes[0]
+    origin, bucket = new_bucket(old.s3()), new_bucket(new.s3(), versioned=True)
+    old.s3().put_object(Bucket=origin, Key="key", Body=b"old")
+    add_target(new, old.endpoint, origin, old.cluster.key)
+    new.cli("bucket", "import", bucket, "--from", origin, "--manual-finish")
+    end_second()
+
+    for node, name in ((new, bucket), (old, origin)):
+        node.s3().put_object(Bucket=name, Key="key", Body=b"new")
+
+    assert new.cli("bucket", "import", "finish", bucket).returncode == 0
+
+
 def test_restrictions_that_amazon_does_not_show_are_listed(new_cluster: Any) -> None:
     with foreign_store(is_amazon=True) as store:
         listed = "\n".join(losses(new_cluster(1).nodes[0], *store, "--bucket", "near"))

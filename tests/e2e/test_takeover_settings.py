@@ -101,6 +101,21 @@ def test_disabled_root_access_needs_consent_and_keeps_its_service_accounts_disab
         s3_client(it.server.s3_url, ("robot", "robot-secret-key")).list_buckets()
 
 
+def test_a_variable_does_not_publish_a_bucket_that_minio_kept_private(new: Any) -> None:
+    it = new("2025", 1)
+    with it.minio:
+        it.minio.mc("mc mb store/private store/public; mc anonymous set download store/public")
+    it.server.env["MINIO_DEFAULT_BUCKETS"] = "private:download,public:download"
+
+    refused = it.server.local_cli("server", "--take-over", *it.server.arguments)
+
+    assert refused.returncode != 0 and "'private': MINIO_DEFAULT_BUCKETS" in refused.stderr
+    assert "'public': MINIO_DEFAULT_BUCKETS" not in refused.stderr
+    it.server.env["MINIO_DEFAULT_BUCKETS"] = "private,public:download"
+    it.server.start("--take-over")
+    assert it.migrate("status", "--wait")["state"] == "ready"
+
+
 def test_the_default_credential_and_a_certificate_are_listed(new: Any) -> None:
     it = new("2025", 1)
     with it.minio:

@@ -148,6 +148,7 @@ impl MinioVariables {
         // The server reports an invalid configuration, and passes the one that it resolves.
         let config = Config::load(file, self.defaults().into_iter().chain(own.clone())).ok();
         let root = InitialResources::read(own.iter().cloned().chain(self.0.clone()));
+        let public = super::public_buckets(own.iter().cloned().chain(self.0.clone()));
         let read = Self(self.0.clone()).after_take_over();
         let ignored: Vec<String> = read.ignored_by_remedy().into_values().flatten().collect();
         let failures = [minio_audit::translate(&self.0).err(), self.encrypts_all().err()];
@@ -159,6 +160,7 @@ impl MinioVariables {
             variables: self.0.iter().map(|(name, it)| (name.clone(), Secret(it.clone()))).collect(),
             applied: self.0.keys().filter(|it| !ignored.contains(it)).cloned().collect(),
             rejected: rejected.map(|it| (it.variable, it.reason)).collect(),
+            public_buckets: public.iter().map(|it| it.0.to_string()).collect(),
             has_default_root: root.is_ok_and(|it| it.root.is_none()),
             certificates: minio_certificates(None),
             ..MinioSettings::default()

@@ -150,10 +150,14 @@ impl Importer {
                     let compared = self.compare_version(at, (*reader, data), scrutiny).await;
                     compared.map_err(|error| error.in_version(&version.id))?;
                 }
-                // No client has replaced a copy, so the source has, whatever the dates say.
-                _ if !(is_imported && is_first)
-                    && (is_import || self.is_superseded(at, (name, written), scrutiny).await?) =>
+                // No client has written the key since the copy, so the source has, whatever the dates say.
+                _ if is_imported
+                    && is_first
+                    && self.catalog.last_change(at.0, at.1).await? <= written =>
                 {
+                    return Err(changed("written a version").in_version(&version.id));
+                }
+                _ if is_import || self.is_superseded(at, (name, written), scrutiny).await? => {
                     tally.superseded += 1;
                 }
                 _ => return Err(changed("written a version").in_version(&version.id)),
