@@ -5,7 +5,9 @@ use serde_json::{Value, json};
 use quorate_api::s3::BucketConfiguration;
 use quorate_network::client::s3::XmlElement;
 use quorate_registry::settings::policy::{Policy, implied_in_minio};
-use quorate_registry::settings::{BucketSettings, KvMode, NotificationRule, Quota, SettingsChange};
+use quorate_registry::settings::{
+    BucketSettings, DefaultEncryption, KvMode, NotificationRule, Quota, SettingsChange,
+};
 use quorate_registry::{BucketName, LockRule, OwnerId, Versioning, parse_target_arn};
 use quorate_sync::bucket_import::migration::LossKind;
 
@@ -251,6 +253,14 @@ impl BucketPlan {
     pub(super) fn policy(&self) -> Option<&Policy> {
         self.changes.iter().find_map(|change| match change {
             SettingsChange::PolicyAsGiven(it, _) | SettingsChange::Policy(Some(it)) => Some(it),
+            _ => None,
+        })
+    }
+
+    /// Returns the default encryption that the bucket gets, if any.
+    pub(super) fn encryption(&self) -> Option<&DefaultEncryption> {
+        self.changes.iter().find_map(|change| match change {
+            SettingsChange::Encryption(rule) => rule.as_ref(),
             _ => None,
         })
     }

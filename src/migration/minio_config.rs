@@ -14,7 +14,7 @@ use quorate_minio::{Drives, ServerConfig, Setting};
 use quorate_network::client::outbound::read_body;
 use quorate_network::client::s3::{RemoteError, S3Client, S3Request};
 use quorate_registry::identities::Secret;
-use quorate_registry::settings::{DefaultKey, SettingsChange};
+use quorate_registry::settings::DefaultKey;
 use quorate_registry::{Registry, RegistryError};
 use quorate_sync::bucket_import::ImportError;
 use quorate_sync::bucket_import::migration::LossKind;
@@ -255,10 +255,7 @@ impl Inventory {
             "SSE-KMS objects need a signature here, as in Amazon S3; copy them with SSE-S3";
         for plan in &mut self.buckets {
             let is_public = plan.policy().is_some_and(|it| it.is_public());
-            let default = plan.changes.iter().find_map(|change| match change {
-                SettingsChange::Encryption(Some(it)) => Some(it.under != DefaultKey::Cluster),
-                _ => None,
-            });
+            let default = plan.encryption().map(|it| it.under != DefaultKey::Cluster);
             let uses_kms = default.or(encrypts_all) == Some(true);
             if is_public && uses_kms {
                 plan.drop_setting(LossKind::Access, "anonymous reads", reason);

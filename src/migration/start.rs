@@ -356,13 +356,17 @@ impl Migrator<'_> {
         })
     }
 
-    /// Fails if a bucket of this name has objects, because they would hide those of the source.
+    /// Fails if the cluster cannot encrypt the bucket, or if a bucket of this name has objects, because
+    /// they would hide those of the source.
     async fn check_destination(
         &self,
         plan: &BucketPlan,
         earlier: Option<&Migration>,
         owner: &OwnerId,
     ) -> Result<(), ImportError> {
+        self.registry().check_encryption_rule(None, plan.encryption()).map_err(|error| {
+            ImportError::Invalid(format!("cannot migrate the bucket '{}': {error}", plan.name))
+        })?;
         let Some(bucket) = self.registry().bucket(plan.name.as_str()) else { return Ok(()) };
         if earlier.is_some() && is_migrating(&bucket) {
             return Ok(());

@@ -22,6 +22,7 @@ from kv import Kv
 from minio_clients import Shell
 from minio_server import ROOT, VARIABLES, Minio, s3_client, statement
 from replicas import add_target, catch_up, end_second, new_bucket, replicate, rule
+from servers import Server
 from storage_servers import SERVERS
 from test_salvage import salvage
 from test_takeover import put_backdated
@@ -238,6 +239,20 @@ def test_a_write_that_returns_to_the_origin_blocks_no_import(new_cluster: Any) -
         node.s3().put_object(Bucket=name, Key="key", Body=b"new")
 
     assert new.cli("bucket", "import", "finish", bucket).returncode == 0
+
+
+def test_a_cluster_that_cannot_encrypt_refuses_before_it_creates_a_bucket(
+    new_cluster: Any, tmp_path: pathlib.Path
+) -> None:
+    old = new_cluster(1).nodes[0]
+    bucket, default = new_bucket(old.s3()), {"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "AES256"}}
+    old.s3().put_bucket_encryption(Bucket=bucket, ServerSideEncryptionConfiguration={"Rules": [default]})
+
+    with Server(tmp_path) as new:
+        refused = new.cli("migrate", "start", *source(old.endpoint, old.cluster.key), check=False)
+
+        assert refused.returncode == 1 and bucket in refused.stderr and "cluster secret" in refused.stderr
+        assert new.s3().list_buckets()["Buckets"] == []
 
 
 def test_restrictions_that_amazon_does_not_show_are_listed(new_cluster: Any) -> None:
