@@ -98,6 +98,11 @@ class Services(http.server.ThreadingHTTPServer):
         super().__init__(("127.0.0.1", 0), Handler)
         threading.Thread(target=self.serve_forever, args=(0.1,), daemon=True).start()
 
+    def server_close(self) -> None:
+        """Ends the thread first, which would otherwise poll whichever socket gets this descriptor next."""
+        self.shutdown()
+        super().server_close()
+
     def handle_error(self, *_: object) -> None:
         """Ignores the connections that a stopped server leaves behind."""
 
@@ -111,7 +116,6 @@ class Installation:
         self.server = Server(directory, disks=8, env={"HOME": str(self.home)})
         stack.callback(self.server.kill)
         self.services = stack.enter_context(Services())
-        stack.callback(self.services.shutdown)
         self.root, self.region, self.scheme = ROOT, "us-east-1", "http"
         self.variables = {"MINIO_ROOT_USER": ROOT[0], "MINIO_ROOT_PASSWORD": ROOT[1]}
         self.flags: list[str] = []
