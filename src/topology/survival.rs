@@ -217,20 +217,21 @@ impl<'a> ClusterView<'a> {
         former.retain(|node| !nodes.contains(node));
         let (lost, former): (Vec<_>, Vec<_>) = former.iter().partition(|it| self.down.contains(it));
         let mut lacking = nodes.iter().filter(|it| self.fetching.contains(it)).count();
+        let damaged = nodes.iter().filter(|it| self.damaged.contains(it)).count();
         // During a plan, most nodes fetch what other nodes still have. One may also have missed a write.
         let rebalance = self.layout.rebalance();
         if rebalance.goal.is_some() || !rebalance.healing.out.is_empty() {
-            let damaged = nodes.iter().filter(|it| self.damaged.contains(it)).count();
-            lacking = lacking.min(lost.len() + damaged.max(1));
+            lacking = lacking.min(lost.len() + damaged + 1);
         }
         let added = if previous.len() >= needed { nodes.len() - previous.len() } else { 0 };
-        let needed = needed + former.len() + lacking.max(unwritten).max(added);
+        let needed = needed + former.len() + lacking.max(damaged + unwritten).max(added);
         self.tolerance(partition, &[nodes, &former[..]].concat(), needed)
     }
 
     /// Returns one if a write to `nodes` may have left out a disk that has returned since, and else zero.
+    /// A damaged disk already counts as lacking its piece.
     fn left_out(&self, nodes: &[NodeId]) -> usize {
-        nodes.iter().any(|it| self.unverified.contains(it)).into()
+        nodes.iter().any(|it| self.unverified.contains(it) && !self.damaged.contains(it)).into()
     }
 
     /// Evaluates data that `level` writes to `n` replicas, and that any one of them can serve.
@@ -563,6 +564,20 @@ mod tests {
 
         assert_eq!(disks_while(&moving, &bodies, three, "yes"), 3);
         assert_eq!(disks_while(&moving, &bodies, three, facts::AFTER_DAMAGE), 1);
+    }
+
+    #[test]
+    fn damage_adds_to_a_write_that_another_disk_may_have_missed() {
+        let layout = settled(servers(&[12]));
+        let (bodies, [one, other]) = (uniform(&layout), [0, 1].map(|it| layout.members()[it].node));
+        let disks = |unverified: &[NodeId]| {
+            let mut view = ClusterView::intact(&layout, Some(&bodies));
+            (view.fetching, view.damaged) = ([one].into(), [one].into());
+            view.unverified.extend(unverified);
+            view.body_parts(&bucket(3)).pop().unwrap().survives.readable.unwrap().disks
+        };
+
+        assert_eq!((disks(&[one]), disks(&[one, other])), (3, 2));
     }
 
     #[test]
