@@ -23,6 +23,9 @@ pub(super) const CONFIG_SUBJECT: &str = "the server's configuration";
 const EXTERNAL_SUBJECT: &str = "the rights of external identities";
 /// The digest of a subject that damage hides.
 pub(super) const UNREADABLE_DIGEST: u32 = u32::MAX;
+/// The time for which an acceptance waits for the drives before it gives up a known change.
+const COPY_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(30 * 60);
+
 /// The digests of a source's settings and identities, by subject.
 pub(super) type Fingerprints = SortedMap<String, u32>;
 
@@ -191,9 +194,8 @@ impl Migrator<'_> {
             true => {
                 let clock = &*self.catalog.coordinator().context().clock;
                 let hung = || Err(ImportError::Invalid("MinIO's drives do not respond".to_owned()));
-                timeout_at(clock, deadline_in(clock, SETTINGS_TIMEOUT), read)
-                    .await
-                    .unwrap_or_else(hung)
+                let limit = if resolved == [UNREADABLE] { SETTINGS_TIMEOUT } else { COPY_TIMEOUT };
+                timeout_at(clock, deadline_in(clock, limit), read).await.unwrap_or_else(hung)
             }
             false => read.await,
         };

@@ -212,7 +212,7 @@ def test_replaced_metadata_is_no_change_of_the_source(new_cluster: Any) -> None:
     assert new.cli("migrate", "finish", "--yes").returncode == 0
 
 
-def test_a_second_import_leaves_the_copies_of_the_first_alone(new_cluster: Any) -> None:
+def test_a_second_import_reports_a_copy_that_differs_and_keeps_it(new_cluster: Any) -> None:
     old, new = new_cluster(1).nodes[0], new_cluster(1).nodes[0]
     origins = [new_bucket(old.s3()) for _ in range(2)]
     for name in origins:
@@ -222,8 +222,10 @@ def test_a_second_import_leaves_the_copies_of_the_first_alone(new_cluster: Any) 
 
     for name in reversed(origins):
         new.cli("bucket", "import", "merged", "--from", name)
-        assert new.cli("bucket", "import", "finish", "merged").returncode == 0
+        finished = new.cli("bucket", "import", "finish", "merged", check=False)
+        assert (finished.returncode == 0) == (name == origins[1]), finished
 
+    assert "written a version" in finished.stdout + finished.stderr
     assert new.s3().get_object(Bucket="merged", Key="key")["Body"].read() == origins[1].encode()
 
 

@@ -120,10 +120,9 @@ impl Importer {
         let (generation, started_unix_ms) = (self.new_generation(), self.clock().wall().0);
         let reset = |progress: &mut Progress| {
             if running.is_none() {
-                let (target, is_later) = (target.to_owned(), progress.started_unix_ms > 0);
+                let target = target.to_owned();
                 *progress =
                     Progress { target, started_unix_ms, is_unsorted, ..Progress::default() };
-                progress.verification.has_earlier_copies = is_later;
             }
             (progress.options, progress.generation) = (options, generation);
             Ok(())

@@ -85,8 +85,6 @@ impl Fingerprint {
 pub(super) struct Verification {
     /// Whether the source has versions that the job takes.
     pub(super) is_versioned: bool,
-    /// Whether the bucket may have copies from an earlier import, which count as its own objects.
-    pub(super) has_earlier_copies: bool,
     /// Whether the old files of each verified key are removed.
     pub(super) frees: bool,
     /// Whether the source must be counted again before its first file is freed. Afterward, a count would

@@ -124,8 +124,6 @@ impl Importer {
         let (mut tally, mut copies) = (Tally::default(), Vec::new());
         // An import's bucket may have objects of its own, and its pass has judged the keys that differ.
         let is_import = !is_migrating(bucket);
-        let is_first =
-            self.progress(bucket.id).is_none_or(|it| !it.verification.has_earlier_copies);
         for (version, name) in history.versions.iter().zip(history.names(started(bucket))).rev() {
             // Metadata that cannot be read has no date, and must not pass for a deleted version.
             if let (0, Some((_, data))) = (version.modified.0, &version.object) {
@@ -150,11 +148,8 @@ impl Importer {
                     let compared = self.compare_version(at, (*reader, data), scrutiny).await;
                     compared.map_err(|error| error.in_version(&version.id))?;
                 }
-                // No client has written the key since the copy, so the source has, whatever the dates say.
-                _ if is_imported
-                    && is_first
-                    && self.catalog.last_change(at.0, at.1).await? <= written =>
-                {
+                // No client has written the key since its copy, so the difference is the source's.
+                _ if is_imported && self.catalog.last_change(at.0, at.1).await? <= written => {
                     return Err(changed("written a version").in_version(&version.id));
                 }
                 _ if is_import || self.is_superseded(at, (name, written), scrutiny).await? => {
