@@ -112,7 +112,11 @@ fn lost_change(subject: &str) -> String {
 }
 
 /// Accepts the changes of a source that is gone. Those that cannot be copied need a second acceptance.
-fn give_up(migration: &mut Migration) {
+fn give_up(migration: &mut Migration, accepted: &[String]) {
+    // A request that overlapped with the first acceptance has not seen the losses.
+    if migration.changed != accepted {
+        return;
+    }
     let mut lost = std::mem::take(&mut migration.changed);
     lost.retain(|it| it != UNRECORDED && it != UNREADABLE);
     migration.changed.extend((!lost.is_empty()).then(|| UNREADABLE.to_owned()));
@@ -203,7 +207,7 @@ impl Migrator<'_> {
         if matches!(read, Err(ImportError::Invalid(_))) && !resolved.is_empty()
             || read.is_err() && (resolved == [UNRECORDED] || resolved == [UNREADABLE])
         {
-            return self.importer.edit_migration(Stage::Running, &give_up).await;
+            return self.importer.edit_migration(Stage::Running, &|it| give_up(it, resolved)).await;
         }
         let (mut inventory, source) = read?;
         let (leftovers, mut losses) = (source.leftovers("").await?, Vec::new());
@@ -307,9 +311,11 @@ mod tests {
         let mut migration: Migration = serde_json::from_str(OLD_RECORD).unwrap();
         migration.changed = vec!["the user 'ada'".to_owned()];
 
-        give_up(&mut migration);
+        for _ in 0..2 {
+            give_up(&mut migration, &["the user 'ada'".to_owned()]);
+        }
         assert!(migration.changed == [UNREADABLE] && migration.not_kept[0].contains("'ada'"));
-        give_up(&mut migration);
+        give_up(&mut migration, &[UNREADABLE.to_owned()]);
 
         assert_eq!(migration.changed, [""; 0]);
     }

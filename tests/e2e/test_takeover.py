@@ -16,7 +16,7 @@ from typing import Any
 import pytest
 
 from answers import Answers, assert_same, attempt, contents, listing, permissions
-from cluster import PATIENCE_SECONDS, until
+from cluster import PATIENCE_SECONDS, clean_environment, until
 from content import GIB, MIB, data, digest
 from minio_server import BUCKETS, ROOT, UNTIL, VARIABLES, Minio, s3_client, statement
 from replicas import put_parts
@@ -498,6 +498,31 @@ def test_changes_that_a_later_comparison_finds_close_the_port(new_takeover: Any)
     it.migrate("compare", "--skip-failed=changes")
     until(lambda: "Buckets" in attempt(it.s3.list_buckets), PATIENCE_SECONDS, it.server.tail)
     until(lambda: "IMPORT_STALLED" not in it.server.cli("status", check=False).stdout, PATIENCE_SECONDS, it.server.tail)
+
+
+def test_an_acceptance_opens_the_port_although_a_scan_hangs(new_takeover: Any) -> None:
+    it = new_takeover("2025", 1)
+    with it.minio:
+        it.minio.mc("mc mb store/photos; mc admin user add store bob bob-secret")
+        it.minio.s3.put_object(Bucket="photos", Key="a", Body=b"a")
+    it.server.start("--take-over")
+    assert it.migrate("status", "--wait")["state"] == "ready" and it.server.stop() == 0
+    with it.minio:
+        it.minio.mc("mc admin user rm store bob")
+    (it.drives[0] / "photos/pipe").mkdir()
+    os.mkfifo(it.drives[0] / "photos/pipe/xl.meta")
+    it.server.launch("--take-over")
+    until(lambda: it.server.cli("migrate", "status", check=False).returncode == 3, PATIENCE_SECONDS, it.server.tail)
+    it.server.admin("/v1/migration/compare", {})
+
+    command = [it.server.binary, "migrate", "compare", "--skip-failed=changes"]
+    with subprocess.Popen(command, env=clean_environment(**it.server.exports)) as waiting:
+        try:
+            it.server.wait_ready()
+        finally:
+            waiting.kill()
+
+    assert attempt(s3_client(it.server.s3_url, ("bob", "bob-secret")).list_buckets) == {"Error": 403}
 
 
 def test_policies_cover_versions_as_in_minio(new_takeover: Any) -> None:

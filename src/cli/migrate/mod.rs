@@ -222,16 +222,25 @@ async fn settled(admin: &AdminClient) -> anyhow::Result<MigrationStatus> {
     }
 }
 
+/// Changed settings keep clients out of a takeover, so their acceptance must not wait for a slow scan.
+async fn settled_unless_closed(
+    admin: &AdminClient,
+    status: MigrationStatus,
+    request: &CompareMigrationRequest,
+) -> anyhow::Result<MigrationStatus> {
+    if status.accepts_settings_first(&request.accept) { Ok(status) } else { settled(admin).await }
+}
+
 async fn compare(
     admin: &AdminClient,
     request: CompareMigrationRequest,
 ) -> anyhow::Result<MigrationStatus> {
-    let before = settled(admin).await?;
+    let before = settled_unless_closed(admin, status(admin).await?, &request).await?;
     if !request.accept.is_empty() && before.state == MigrationState::Blocked {
         drop(writeln!(std::io::stderr(), "{}", output::acceptance(&before, &request.accept)));
     }
-    admin.call(endpoints::COMPARE_MIGRATION, [], &request).await?;
-    settled(admin).await
+    let after = admin.call(endpoints::COMPARE_MIGRATION, [], &request).await?;
+    settled_unless_closed(admin, after, &request).await
 }
 
 async fn finish(
