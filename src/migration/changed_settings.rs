@@ -79,6 +79,14 @@ pub(super) fn changed(migration: &Migration, now: Option<&Fingerprints>) -> Vec<
     subjects
 }
 
+/// Returns `accepted`, or nothing if another request has since listed something that its sender has not seen.
+fn still_accepted<'a>(migration: &Migration, accepted: &'a [String]) -> &'a [String] {
+    let is_seen = |it: &String| accepted.contains(it);
+    let is_current =
+        migration.changed.iter().all(is_seen) && migration.changed.len() == accepted.len();
+    if is_current { accepted } else { &[] }
+}
+
 /// Makes `now` the known state of the `resolved` subjects, and of those that version 0.4.0 did not record.
 fn resolve(migration: &mut Migration, now: Option<&Fingerprints>, resolved: &[String]) {
     if resolved.iter().any(|it| it == UNREADABLE) {
@@ -93,7 +101,7 @@ fn resolve(migration: &mut Migration, now: Option<&Fingerprints>, resolved: &[St
         let Some(waiver) = unread_changes(&subject, now) else { continue };
         migration.changed.retain(|it| *it != subject);
         migration.not_kept.retain(|it| *it != waiver);
-        note_losses(migration, &[lost_change(&subject)]);
+        note_lost_change(migration, &subject);
     }
     let Some(now) = now else { return };
     let known = &mut migration.fingerprints;
@@ -107,21 +115,22 @@ fn resolve(migration: &mut Migration, now: Option<&Fingerprints>, resolved: &[St
     }
 }
 
-fn lost_change(subject: &str) -> String {
-    format!("the source's change of {subject}: it cannot be read")
+/// Lists a change that cannot be copied, however long the list is, because no check could show it.
+fn note_lost_change(migration: &mut Migration, subject: &str) {
+    let loss = format!("the source's change of {subject}: it cannot be read");
+    migration.not_kept.retain(|it| *it != loss);
+    migration.not_kept.push(loss);
 }
 
 /// Accepts the changes of a source that is gone. Those that cannot be copied need a second acceptance.
 fn give_up(migration: &mut Migration, accepted: &[String]) {
-    // A request that overlapped with the first acceptance has not seen the losses.
-    if migration.changed != accepted {
+    if still_accepted(migration, accepted).is_empty() {
         return;
     }
     let mut lost = std::mem::take(&mut migration.changed);
     lost.retain(|it| it != UNRECORDED && it != UNREADABLE);
     migration.changed.extend((!lost.is_empty()).then(|| UNREADABLE.to_owned()));
-    lost.iter_mut().for_each(|it| *it = lost_change(it));
-    note_losses(migration, &lost);
+    lost.iter().for_each(|it| note_lost_change(migration, it));
 }
 
 impl Inventory {
@@ -222,7 +231,7 @@ impl Migrator<'_> {
         }
         let now = inventory.as_ref().map(|it| &it.fingerprints);
         let record = |stored: &mut Migration| {
-            resolve(stored, now, resolved);
+            resolve(stored, now, still_accepted(stored, resolved));
             note_losses(stored, &losses);
             (stored.changed, stored.leftovers) = (changed(stored, now), leftovers.clone());
         };
@@ -234,7 +243,7 @@ impl Migrator<'_> {
 mod tests {
     use quorate_sync::bucket_import::migration::{Migration, UNREADABLE, UNRECORDED};
 
-    use super::{Fingerprints, UNREADABLE_DIGEST, changed, give_up, resolve};
+    use super::{Fingerprints, UNREADABLE_DIGEST, changed, give_up, note_losses, resolve};
 
     /// The record of a takeover as version 0.4.0 stores it.
     const OLD_RECORD: &str = r#"{
@@ -310,11 +319,15 @@ mod tests {
     fn changes_of_a_source_that_is_gone_are_listed_before_they_are_given_up() {
         let mut migration: Migration = serde_json::from_str(OLD_RECORD).unwrap();
         migration.changed = vec!["the user 'ada'".to_owned()];
+        note_losses(&mut migration, &Vec::from_iter((0..300).map(|it| format!("setting {it}"))));
+        assert!(
+            migration.not_kept.len() == 201 && migration.not_kept[200].contains("migrate check")
+        );
 
         for _ in 0..2 {
             give_up(&mut migration, &["the user 'ada'".to_owned()]);
         }
-        assert!(migration.changed == [UNREADABLE] && migration.not_kept[0].contains("'ada'"));
+        assert!(migration.changed == [UNREADABLE] && migration.not_kept[201].contains("'ada'"));
         give_up(&mut migration, &[UNREADABLE.to_owned()]);
 
         assert_eq!(migration.changed, [""; 0]);

@@ -31,6 +31,7 @@ use super::minio_config::MinioSettings;
 
 /// The number of dropped settings that the record of a migration retains.
 const NOT_KEPT_MAX: usize = 200;
+const FURTHER_LOSSES: &str = "further settings or identities, which 'quorate migrate check' lists";
 
 /// The operator's choices.
 #[derive(Clone, Default)]
@@ -70,9 +71,11 @@ pub(super) fn owner_of(
 
 /// Adds the `losses` that a migration does not list yet.
 pub(super) fn note_losses(migration: &mut Migration, losses: &[String]) {
+    let (known, further) = (&mut migration.not_kept, FURTHER_LOSSES.to_owned());
     for loss in losses {
-        if migration.not_kept.len() < NOT_KEPT_MAX && !migration.not_kept.contains(loss) {
-            migration.not_kept.push(loss.clone());
+        let line = if known.len() < NOT_KEPT_MAX || known.contains(loss) { loss } else { &further };
+        if !known.contains(line) {
+            known.push(line.clone());
         }
     }
 }
