@@ -81,7 +81,7 @@ def test_the_bytes_are_kept_if_the_operator_gives_up_a_lock(cluster: Cluster, ne
     m = locked_origin(cluster, account.node.endpoint, account.key)
     key = account.user("reader", allow(["s3:ListBucket", "s3:GetObject*"]))
     m.node.cli("target", "set", m.name, "--access-key-id", key[0], f"--secret-access-key={key[1]}")
-    m.start()
+    m.start("--owner", cluster.key[0])
 
     assert m.command("wait", m.name, "--timeout", "60", code=3)["last_pass"]["failed"] == 3
     m.command("finish", m.name, "--skip-failed=versions", "--timeout", "60", code=3)
