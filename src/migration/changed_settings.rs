@@ -130,7 +130,10 @@ fn give_up(migration: &mut Migration, accepted: &[String]) {
     let mut lost = std::mem::take(&mut migration.changed);
     lost.retain(|it| it != UNRECORDED && it != UNREADABLE);
     migration.changed.extend((!lost.is_empty()).then(|| UNREADABLE.to_owned()));
-    lost.iter().for_each(|it| note_lost_change(migration, it));
+    for subject in &lost {
+        migration.not_kept.retain(|it| Some(it) != unread_changes(subject, None).as_ref());
+        note_lost_change(migration, subject);
+    }
 }
 
 impl Inventory {
@@ -220,12 +223,15 @@ impl Migrator<'_> {
         }
         let (mut inventory, source) = read?;
         let (leftovers, mut losses) = (source.leftovers("").await?, Vec::new());
+        // Another request may have copied the same changes during the read, and clients be served since.
+        let Some(current) = self.importer.migration()? else { return Ok(()) };
+        let resolved = still_accepted(&current, resolved);
         if let Some(inventory) = &mut inventory
-            && !changed(&migration, Some(&inventory.fingerprints)).is_empty()
+            && !changed(&current, Some(&inventory.fingerprints)).is_empty()
         {
             inventory.judge_config(None);
             if is_takeover {
-                self.copy_again(&migration, inventory, resolved).await?;
+                self.copy_again(&current, inventory, resolved).await?;
             }
             losses = inventory.plan(&self.event_targets(), &[]).not_kept;
         }
@@ -319,7 +325,10 @@ mod tests {
     fn changes_of_a_source_that_is_gone_are_listed_before_they_are_given_up() {
         let mut migration: Migration = serde_json::from_str(OLD_RECORD).unwrap();
         migration.changed = vec!["the user 'ada'".to_owned()];
-        note_losses(&mut migration, &Vec::from_iter((0..300).map(|it| format!("setting {it}"))));
+        note_losses(
+            &mut migration,
+            &Vec::from_iter((0..300).map(|it| format!("rule {it} [settings]"))),
+        );
         assert!(
             migration.not_kept.len() == 201 && migration.not_kept[200].contains("migrate check")
         );
@@ -331,6 +340,16 @@ mod tests {
         give_up(&mut migration, &[UNREADABLE.to_owned()]);
 
         assert_eq!(migration.changed, [""; 0]);
+    }
+
+    #[test]
+    fn lost_access_is_listed_however_many_settings_are() {
+        let mut migration: Migration = serde_json::from_str(OLD_RECORD).unwrap();
+        note_losses(&mut migration, &Vec::from_iter((0..300).map(|it| format!("{it} [settings]"))));
+
+        note_losses(&mut migration, &["the authorizer [access]".to_owned()]);
+
+        assert_eq!(migration.not_kept.last().unwrap(), "the authorizer [access]");
     }
 
     #[test]

@@ -31,6 +31,8 @@ use super::minio_config::MinioSettings;
 
 /// The number of dropped settings that the record of a migration retains.
 const NOT_KEPT_MAX: usize = 200;
+/// The same number for more serious losses. The record must stay below 1 MiB.
+const SERIOUS_LOSSES_MAX: usize = 2_000;
 const FURTHER_LOSSES: &str = "further settings or identities, which 'quorate migrate check' lists";
 
 /// The operator's choices.
@@ -73,7 +75,8 @@ pub(super) fn owner_of(
 pub(super) fn note_losses(migration: &mut Migration, losses: &[String]) {
     let (known, further) = (&mut migration.not_kept, FURTHER_LOSSES.to_owned());
     for loss in losses {
-        let line = if known.len() < NOT_KEPT_MAX || known.contains(loss) { loss } else { &further };
+        let limit = if loss.ends_with("[settings]") { NOT_KEPT_MAX } else { SERIOUS_LOSSES_MAX };
+        let line = if known.len() < limit || known.contains(loss) { loss } else { &further };
         if !known.contains(line) {
             known.push(line.clone());
         }
