@@ -20,6 +20,12 @@ const RULES: &[(&[&str], Option<LossKind>, &str)] = &[
     (&["IDENTITY_OPENID_"], ACCESS, "configure an OpenID Connect provider in the [oidc] section"),
     (&["IDENTITY_"], ACCESS, "give its clients access keys, or configure the [oidc] section"),
     (&["STS_DURATION"], ACCESS, "set the maximum session duration of each role"),
+    (&["BROWSER_SESSION_"], ACCESS, "a console session ends after 30 idle minutes or 12 hours"),
+    (&["BROWSER_HSTS_"], ACCESS, "let a proxy in front of the console send Strict-Transport-Security"),
+    (&["API_SECURE_CIPHERS"], ACCESS, "let a proxy terminate TLS for clients that need weak ciphers"),
+    (&["LAMBDA_"], ACCESS, "Quorate transforms no objects, so review who may read the originals"),
+    (&["NTP_SERVER"], ACCESS, "object lock uses the clocks of the servers, so synchronize them"),
+    (&["AUDIT_WEBHOOK_QUEUE_DIR"], ACCESS, "let MinIO deliver its queue first, and set audit.file to keep the lines that the webhook misses"),
     (&["AUDIT_"], ACCESS, "set audit.webhook_url or audit.file"),
     (&["KMS_", "SSE_"], ACCESS, "Quorate protects its encryption keys with QUORATE_CLUSTER__SECRET, or stores them in Vault (QUORATE_VAULT__URL)"),
     (&["WORM"], ACCESS, "create buckets with object lock instead"),
@@ -27,13 +33,14 @@ const RULES: &[(&[&str], Option<LossKind>, &str)] = &[
     (&["CONFIG"], ACCESS, "Quorate reads its own configuration file, from QUORATE_CONFIG"),
     (&["OPTS"], ACCESS, "pass the flags to 'quorate server', and remove the variable"),
     (&["ADDRESS", "INTERFACE"], ACCESS, "set s3.listen"),
-    (&["CERT_PASSWD"], SETTING, "set s3.tls_key to a key without a password"),
+    (&["CERT_PASSWD"], ACCESS, "set s3.tls_key to a key without a password"),
     (&["API_CORS_ALLOW_ORIGIN"], SETTING, "list origins such as https://*.example.org in s3.cors_origins"),
     (&["API_STALE_UPLOADS_EXPIRY"], SETTING, "set s3.abort_uploads_after to a duration such as 24h"),
     (&["API_OBJECT_MAX_VERSIONS"], SETTING, "run 'mc ilm rule add --noncurrent-expire-newer NUMBER' for each bucket"),
     (&["STORAGE_CLASS_", "ERASURE_SET_"], SETTING, "Quorate stores replicas or erasure-coded fragments on different nodes, as QUORATE_CLASSES__STANDARD specifies"),
     (&["REGION", "SITE_REGION"], SETTING, "set s3.region; otherwise, every region is accepted"),
     (&["SITE_REPLICATION"], SETTING, "join the clusters with 'quorate site'"),
+    (&["NOTIFY_WEBHOOK_QUEUE_DIR"], SETTING, "let MinIO deliver its queue first; Quorate stores new events with their writes"),
     (&["NOTIFY_"], SETTING, "add a webhook, Kafka, NATS or AMQP target with 'quorate target add'"),
     (&["LOG"], SETTING, "collect the output of the process, and set log.format and log.filter"),
     (&["ROOTDRIVE_", "ROOTDISK_"], SETTING, "Quorate recognizes an unmounted disk by its missing identity file, not by its size"),
@@ -54,12 +61,21 @@ const RULES: &[(&[&str], Option<LossKind>, &str)] = &[
     (&["API_LIST_QUORUM", "API_REPLICATION_", "API_EXTEND_LIST", "CI_CD", "SITE_NAME"], HARMLESS, NO_EQUIVALENT),
 ];
 
-/// Parts of the names that only tune or describe something, in any subsystem.
+/// Parts of the names that only tune or describe something, in the subsystems without targets.
 #[rustfmt::skip]
-const TUNING: [&str; 15] = [
-    "_BATCH_SIZE", "_BUF_SIZE", "_COMMENT", "_DEADLINE", "_DMA", "_IDLE_", "_INLINE_BLOCK", "_INTERVAL",
-    "_ODIRECT", "_OPTIMIZE", "_QUEUE_", "_RETRY", "_TIMEOUT", "_TTL", "_WORKERS",
+const TUNING: [&str; 12] = [
+    "_BUF_SIZE", "_COMMENT", "_DEADLINE", "_DMA", "_IDLE_", "_INLINE_BLOCK", "_INTERVAL", "_ODIRECT",
+    "_OPTIMIZE", "_TIMEOUT", "_TTL", "_WORKERS",
 ];
+
+/// The starts of the subsystems with targets, whose variables have the form `SUBSYSTEM_KIND_KEY_TARGET`.
+#[rustfmt::skip]
+const TARGETED: [&str; 7] = [
+    "AUDIT_KAFKA_", "AUDIT_LOGGER_", "AUDIT_WEBHOOK_", "IDENTITY_OPENID_", "LAMBDA_WEBHOOK_", "LOGGER_", "NOTIFY_",
+];
+/// The starts of the keys that only tune or describe a target.
+const TARGET_TUNING: [&str; 7] =
+    ["BATCH_", "COMMENT", "HTTP_TIMEOUT", "MAX_RETRY", "QUEUE_LIMIT", "QUEUE_SIZE", "RETRY_"];
 
 /// MinIO's defaults other than `off`, in the releases since 2020, by name after `MINIO_`.
 const DEFAULTS: [(&str, &[&str]); 13] = [
@@ -92,7 +108,8 @@ pub fn parse_switch(value: &str) -> Option<bool> {
 #[must_use]
 pub fn requests_feature(variable: &str, value: &str) -> bool {
     match variable {
-        "MINIO_API_ROOT_ACCESS" => parse_switch(value) == Some(false),
+        // MinIO turns these off for every other value, even for `true`.
+        "MINIO_API_ROOT_ACCESS" | "MINIO_API_SECURE_CIPHERS" => trim_value(value) != "on",
         _ => parse_switch(value) != Some(false) && trim_value(value) != "EC:0",
     }
 }
@@ -109,18 +126,27 @@ pub fn minio_remedy(variable: &str) -> &'static str {
     rule_of(variable).1
 }
 
+/// Returns whether a name after `MINIO_` only tunes or describes something.
+fn is_incidental(name: &str, value: &str) -> bool {
+    // The name of a target can be anything, so only the key before it counts.
+    if TARGETED.iter().any(|it| name.starts_with(it)) {
+        let key = name.splitn(3, '_').nth(2).unwrap_or_default();
+        return TARGET_TUNING.iter().any(|it| key.starts_with(it));
+    }
+    let words = format!("_{name}");
+    let has = |parts: &[&str]| parts.iter().any(|it| words.contains(it));
+    // Kubernetes describes each service whose name starts with minio.
+    let is_service = has(&["_SERVICE_HOST", "_SERVICE_PORT"])
+        || has(&["_PORT"]) && (has(&["_TCP"]) || value.starts_with("tcp://"));
+    is_service || has(&TUNING) && !has(&["_ENABLE", "_URL"])
+}
+
 /// Returns what is lost if Quorate does not apply a setting, or `None` if that is harmless.
 pub(super) fn loss_of(variable: &str, value: &str) -> Option<LossKind> {
     let (name, value) = (variable.strip_prefix("MINIO_")?, trim_value(value));
     let is_default = DEFAULTS.iter().any(|(it, values)| *it == name && values.contains(&value));
-    // The name of a target can be anything, so a target is judged by its switch and its address.
-    let is_tuning = TUNING.iter().any(|it| variable.contains(it))
-        && !["_ENABLE", "_URL"].iter().any(|it| variable.contains(it));
     let mut flags = value.split_whitespace().filter(|it| it.starts_with('-'));
     let is_console_flag = name == "OPTS" && flags.all(|it| it.starts_with("--console-address"));
-    // Kubernetes describes each service whose name starts with minio.
-    let is_service = ["_SERVICE_HOST", "_SERVICE_PORT"].iter().any(|it| variable.contains(it))
-        || variable.contains("_PORT") && (variable.contains("_TCP") || value.starts_with("tcp://"));
-    let is_harmless = is_default || is_tuning || is_console_flag || is_service;
+    let is_harmless = is_default || is_console_flag || is_incidental(name, value);
     rule_of(variable).0.filter(|_| requests_feature(variable, value) && !is_harmless)
 }
