@@ -3,12 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{join, join3};
+use futures_util::future::{join, join_all, join3};
 use quorate_catalog::{CatalogError, WriteCondition};
+use quorate_cluster::membership::MEMBERSHIP_SERVICE;
 use quorate_cluster::tables::Level;
 use quorate_jepsen::checker::register::Action;
 use quorate_jepsen::checker::search::{Operation, SearchOutcome};
 use quorate_registry::Versioning;
+use quorate_registry::settings::SettingsChange;
 use quorate_simulation::cluster::ClusterOptions;
 
 use crate::strong::harness::{TestCluster, id, with_cluster, with_options};
@@ -219,6 +221,63 @@ fn write_continues_in_a_new_voter_configuration() {
 
             assert!(matches!(results, (Ok(_), Ok(_))), "after {millis} ms: {results:?}");
         }
+    });
+}
+
+/// Gives the bucket a fourth replica, and waits until the plan has finished.
+async fn widen(harness: &TestCluster) {
+    let (node, code) = (harness.node(1), SettingsChange::Code("2+2".parse().unwrap()));
+    node.registry().change_settings(&harness.bucket, code).await.unwrap();
+    for _ in 0..600 {
+        let layout = node.topology.layout().unwrap();
+        if layout.splits().ranges().any(|it| it.replicas > 3) && layout.rebalance().goal.is_none() {
+            return;
+        }
+        harness.sleep(1).await;
+    }
+    panic!("the bucket is not widened");
+}
+
+#[test]
+fn gateway_with_an_outdated_layout_resolves_a_race() {
+    let options = ClusterOptions { nodes: 5, gateways: 1, partitions: 16, ..<_>::default() };
+    with_options(options, 183, Level::Strong, |harness| async move {
+        harness.sleep(5).await;
+        let network = harness.cluster.world().network();
+        let put_all = async |via: u8, prefix: &str| {
+            let put = async |number: u8| {
+                let name = format!("{prefix}{number}");
+                Box::pin(harness.put(via, &name, "text", WriteCondition::Always)).await.map(drop)
+            };
+            let results = join_all((0..6).map(put)).await;
+            assert!(results.iter().all(Result::is_ok), "'{prefix}' via {via}: {results:?}");
+        };
+        let cut = |peer| {
+            network.cut(id(5), id(peer));
+            network.cut(id(peer), id(5));
+        };
+        put_all(5, "other").await;
+        (1..=4).for_each(cut);
+        Box::pin(widen(&harness)).await;
+        // The gateway returns, but cannot fetch the layout yet.
+        network.block_service(Some(MEMBERSHIP_SERVICE));
+        (1..=4).for_each(|peer| harness.heal(5, peer));
+        harness.sleep(5).await;
+        let version = |node| harness.node(node).topology.layout().unwrap().version();
+        assert!(version(5) < version(1));
+        cut(3);
+        let write = async {
+            // By then, one replica is overdue, and the others have rejected requests.
+            pause(&harness, 300).await;
+            put_all(5, "shared").await;
+        };
+        let overwrite = async {
+            pause(&harness, 500).await;
+            put_all(1, "shared").await;
+            network.block_service(None);
+        };
+
+        join3(Box::pin(put_all(5, "other")), Box::pin(write), Box::pin(overwrite)).await;
     });
 }
 

@@ -7,7 +7,8 @@
 //!
 //! If a write loses a race, the silent replica may be the only one that knows whether the write was
 //! chosen. R13 does without that knowledge if nothing read the key during the race. R11 and R12 also
-//! allow readers, but they need a prepare phase, which only the writes that are at risk pay for.
+//! allow readers, but they need a prepare phase, which only the writes that are at risk pay for. After
+//! a reassignment, only they can decide (R10).
 //!
 //! Safety does not depend on the timing, because any request may time out at any moment.
 
@@ -53,16 +54,20 @@ impl ProposerDriver {
         is_skipped.then_some(VoteResponse { from: replica, request, result, unobserved: None })
     }
 
-    /// Returns whether a minority of the replicas is silent, and a blind write might lose a race that
-    /// R13 cannot resolve.
+    /// Returns whether a replica is silent, and a blind write might lose a race that R13 cannot resolve.
     pub(super) fn risks_unclear_race(&self) -> bool {
         let coordinator = &self.coordinator;
         let spare = self.plan.owners.len().saturating_sub(self.plan.writes());
+        let silent = self.silent_replicas().count();
+        if silent == 0 || spare == 0 {
+            return false;
+        }
         let can_rely_on_r13 = spare == 1
             && self.plan.is_owner(coordinator.context.node)
             && !coordinator.replica.observers.is_recent(&self.row)
             && !coordinator.expects_races();
-        !can_rely_on_r13 && (1..=spare).contains(&self.silent_replicas().count())
+        // A majority that uses another epoch counts as silent, but soon votes again.
+        coordinator.expects_reassignment() || (!can_rely_on_r13 && silent <= spare)
     }
 
     /// Returns whether a write should prepare again, because `response` shows a value with the time of

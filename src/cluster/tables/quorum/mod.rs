@@ -70,7 +70,7 @@ use crate::tables::replica::node_context::NodeContext;
 use plan::PeerView;
 
 use response_times::ResponseTimes;
-use retry::EpochMismatchCounter;
+use retry::EpochMismatches;
 
 pub use fanout::{Fanout, Payload, QuorumFailure, WriteResponse};
 pub(super) use read::count_read;
@@ -153,7 +153,7 @@ pub struct CoordinatorState {
     /// The ledger of hints stored on this node.
     pub(in crate::tables) hint_ledger: Arc<HintLedger>,
     response_times: ResponseTimes,
-    epoch_mismatches: Arc<EpochMismatchCounter>,
+    epoch_mismatches: Arc<EpochMismatches>,
 }
 
 /// The dependencies of a coordinator.

@@ -8,7 +8,10 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use parking_lot::Mutex;
+
 use crate::tables::replica::message::{QuorumStatus, ReplicaReply};
+use quorate_base::env::Monotonic;
 use quorate_base::ring::Epoch;
 use quorate_base::types::ExponentialBackoff;
 
@@ -18,10 +21,13 @@ use super::QuorumCoordinator;
 const RETRY_DELAY: Duration = Duration::from_millis(10);
 const RETRIES_MAX: u32 = 8;
 
-/// The number of responses that came from a different partition epoch or from a replica that does
-/// not count yet.
+/// The responses that came from a different partition epoch or from a replica that does not count
+/// yet.
 #[derive(Default)]
-pub(super) struct EpochMismatchCounter(AtomicU64);
+pub(super) struct EpochMismatches {
+    count: AtomicU64,
+    latest: Mutex<Option<Monotonic>>,
+}
 
 /// The retry state of one request.
 pub(in crate::tables) struct ReassignmentRetry {
@@ -49,7 +55,15 @@ impl QuorumCoordinator {
 
     /// Makes the current attempts of all requests worth retrying.
     pub(super) fn record_reassignment(&self) {
-        self.epoch_mismatches.0.fetch_add(1, Ordering::Relaxed);
+        self.epoch_mismatches.count.fetch_add(1, Ordering::Relaxed);
+        *self.epoch_mismatches.latest.lock() = Some(self.context.clock.monotonic());
+    }
+
+    /// Returns whether a request that starts now is likely to end in another partition epoch.
+    pub(in crate::tables) fn expects_reassignment(&self) -> bool {
+        let latest = *self.epoch_mismatches.latest.lock();
+        latest.is_some_and(|at| self.context.clock.monotonic().since(at) < self.timeouts.answer)
+            || self.layout.for_requests().is_some_and(|it| it.rebalance().goal.is_some())
     }
 
     /// Records that a peer uses partition epoch `epoch` instead of the requested one.
@@ -61,7 +75,7 @@ impl QuorumCoordinator {
     /// Returns the retry state for a new request.
     pub(in crate::tables) fn new_retry_state(&self) -> ReassignmentRetry {
         ReassignmentRetry {
-            mismatches_seen: self.epoch_mismatches.0.load(Ordering::Relaxed),
+            mismatches_seen: self.epoch_mismatches.count.load(Ordering::Relaxed),
             retries: 0,
         }
     }
@@ -70,7 +84,7 @@ impl QuorumCoordinator {
     /// if so. A retry is worthwhile if any response since the last attempt indicated a
     /// reassignment.
     pub(in crate::tables) async fn should_retry(&self, retry: &mut ReassignmentRetry) -> bool {
-        let mismatches = self.epoch_mismatches.0.load(Ordering::Relaxed);
+        let mismatches = self.epoch_mismatches.count.load(Ordering::Relaxed);
         if mismatches == retry.mismatches_seen || retry.retries >= RETRIES_MAX {
             return false;
         }
