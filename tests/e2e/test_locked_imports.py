@@ -1,5 +1,6 @@
 """Imports into a bucket with object lock, from Quorate and from MinIO."""
 
+import contextlib
 import datetime
 from typing import Any
 
@@ -10,6 +11,7 @@ from content import MIB, data
 from iam_accounts import Account, allow
 from programs import stored
 from refusals import refused
+from service_mocks import Request, Response, Service
 from test_bucket_import import STALLED, Migration, minio  # noqa: F401 (fixture)
 
 UNTIL = (datetime.datetime.now(datetime.UTC) + datetime.timedelta(days=1)).replace(microsecond=0)
@@ -81,13 +83,38 @@ def test_the_bytes_are_kept_if_the_operator_gives_up_a_lock(cluster: Cluster, ne
     m = locked_origin(cluster, account.node.endpoint, account.key)
     key = account.user("reader", allow(["s3:ListBucket", "s3:GetObject*"]))
     m.node.cli("target", "set", m.name, "--access-key-id", key[0], f"--secret-access-key={key[1]}")
+    # The key may not read the bucket's configuration, and the first object does not reveal it.
+    m.old.put_object(**m.at("a", Body=b"a"))
     m.start("--owner", cluster.key[0])
 
     assert m.command("wait", m.name, "--timeout", "60", code=3)["last_pass"]["failed"] == 3
     m.command("finish", m.name, "--skip-failed=versions", "--timeout", "60", code=3)
     assert m.command("finish", m.name, "--skip-failed=attributes", "--timeout", "60")["state"] == "finished"
 
-    assert stored(m.new, m.name) == BODIES
+    assert stored(m.new, m.name) == {"a": b"a", **BODIES}
+
+
+class WithoutLockHeaders(Service):
+    """Reports a lock only to the operations that read it."""
+
+    def respond(self, request: Request) -> Response:
+        status, headers, body = super().respond(request)
+        return status, {name: it for name, it in headers.items() if "object-lock" not in name}, body
+
+
+@pytest.mark.lengthy
+@pytest.mark.parametrize("actions", [["s3:*"], ["s3:ListBucket", "s3:GetObject*"]], ids=["all", "objects"])
+def test_locks_that_the_headers_omit_are_kept(cluster: Cluster, new_cluster: Any, actions: list[str]) -> None:
+    account = Account(new_cluster(1).nodes[0])
+    with contextlib.closing(WithoutLockHeaders(account.node.s3_port, account.key)) as service:
+        m = locked_origin(cluster, service.url, account.key)
+        key = account.user("reader", allow(actions))
+        m.node.cli("target", "set", m.name, "--access-key-id", key[0], f"--secret-access-key={key[1]}")
+
+        m.start("--owner", cluster.key[0])
+        m.finish()
+
+    assert locks(m.new, m) == LOCKS
 
 
 def test_an_object_is_not_copied_if_its_lock_is_withheld(cluster: Cluster, new_cluster: Any) -> None:

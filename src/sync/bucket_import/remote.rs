@@ -256,7 +256,11 @@ impl RemoteOrigin {
         // Some stores never send the count, and S3 omits it if the caller may not read the tags.
         let has_tags = head.header("x-amz-tagging-count") != Some("0");
         let tags = if has_tags { self.tags(key).await? } else { Vec::new() };
-        let mut object = object_of(head, tags)?;
+        let mut head = head.clone();
+        if bucket.lock.is_some() {
+            self.complete_lock(key.as_str(), &mut head.headers).await?;
+        }
+        let mut object = object_of(&head, tags)?;
         // Only a backup may choose among this cluster's keys.
         object.headers.retain(|(name, _)| self.0.is_archive() || name != KMS_KEY_METADATA);
         // SSE-KMS also keeps anonymous readers out, so a migration must not turn it into SSE-S3.
@@ -268,7 +272,6 @@ impl RemoteOrigin {
                 .push((KMS_KEY_METADATA.to_owned(), id.unwrap_or(MANAGED_ALIAS).to_owned()));
         }
         if bucket.lock.is_some() {
-            self.confirm_lock(key.as_str(), &head.headers).await?;
             return Ok(object);
         }
         let lock: Vec<_> = object.headers.extract_if(.., |it| is_lock(&it.0)).collect();
