@@ -2,6 +2,7 @@
 //! as one user or the settings of one bucket, has its own digest.
 
 use serde::Serialize;
+use tokio::sync::{Mutex, MutexGuard};
 
 use quorate_admin::admin_api::ImportedKind;
 use quorate_base::env::{deadline_in, log, timeout_at};
@@ -25,6 +26,15 @@ const EXTERNAL_SUBJECT: &str = "the rights of external identities";
 pub(super) const UNREADABLE_DIGEST: u32 = u32::MAX;
 /// The time for which an acceptance waits for the drives before it gives up a known change.
 const COPY_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(30 * 60);
+
+/// Admits one acceptance at a time. The first one opens the ports, so a second copy that overlaps it could
+/// undo a client's change. Only one process has the drives of a takeover, but any of its nodes may copy.
+fn begin_acceptance() -> Result<MutexGuard<'static, ()>, ImportError> {
+    static ACCEPTANCE: Mutex<()> = Mutex::const_new(());
+    let reason = "cannot accept the changes, because an earlier command is still copying them; \
+                  see 'quorate migrate status'";
+    ACCEPTANCE.try_lock().map_err(|_| ImportError::Conflict(reason.to_owned()))
+}
 
 /// The digests of a source's settings and identities, by subject.
 pub(super) type Fingerprints = SortedMap<String, u32>;
@@ -204,7 +214,9 @@ impl Migrator<'_> {
         };
         let read = self.reread(migration.source.clone(), &migration.selected);
         let is_takeover = migration.source.kind().is_some_and(DirectoryKind::is_taken_over);
-        let read = match is_takeover && !resolved.is_empty() {
+        let acceptance =
+            (is_takeover && !resolved.is_empty()).then(begin_acceptance).transpose()?;
+        let read = match acceptance.is_some() {
             // The operator must be able to open the ports although a drive hangs. Any other comparison
             // waits, because slow drives must not hide a change.
             true => {
@@ -223,7 +235,7 @@ impl Migrator<'_> {
         }
         let (mut inventory, source) = read?;
         let (leftovers, mut losses) = (source.leftovers("").await?, Vec::new());
-        // Another request may have copied the same changes during the read, and clients be served since.
+        // An acceptance may have ended just before this one began, or a comparison have found more.
         let Some(current) = self.importer.migration()? else { return Ok(()) };
         let resolved = still_accepted(&current, resolved);
         if let Some(inventory) = &mut inventory
@@ -340,6 +352,19 @@ mod tests {
         give_up(&mut migration, &[UNREADABLE.to_owned()]);
 
         assert_eq!(migration.changed, [""; 0]);
+    }
+
+    #[test]
+    fn lost_change_withdraws_the_acceptance_of_unreadable_settings() {
+        let (mut migration, ada) =
+            (serde_json::from_str::<Migration>(OLD_RECORD).unwrap(), ["the user 'ada'".to_owned()]);
+        migration.fingerprints = users(&["ada"]);
+        resolve(&mut migration, None, &[UNREADABLE.to_owned()]);
+        migration.changed = ada.to_vec();
+
+        give_up(&mut migration, &ada);
+
+        assert_eq!(changed(&migration, None), [UNREADABLE]);
     }
 
     #[test]

@@ -163,6 +163,11 @@ pub(super) struct Inventory {
     now: UnixMillis,
 }
 
+/// Returns the end of each line that lists a loss of this kind.
+pub(super) fn label_of(kind: LossKind) -> String {
+    format!("[{}]", LossKind::names(&[kind]))
+}
+
 impl Inventory {
     /// Returns an empty inventory of the `selected` buckets, or of all.
     pub(super) fn new(selected: &[String], now: UnixMillis) -> Self {
@@ -310,10 +315,7 @@ impl Inventory {
             started: false,
             buckets: self.buckets.iter().map(|it| it.name.to_string()).collect(),
             identities: self.identities.as_ref().map_or(0, count) as u64,
-            not_kept: losses
-                .iter()
-                .map(|(kind, it)| format!("{it} [{}]", LossKind::names(&[*kind])))
-                .collect(),
+            not_kept: losses.iter().map(|(kind, it)| format!("{it} {}", label_of(*kind))).collect(),
             unaccepted: kinds.iter().copied().filter(|it| !accepted.contains(it)).collect(),
             notes: self.notes.iter().cloned().chain([always.to_owned()]).collect(),
         }

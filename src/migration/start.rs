@@ -26,7 +26,7 @@ use quorate_sync::sites::{Placements, Sites};
 
 use super::bucket_plan::BucketPlan;
 use super::changed_settings::BUCKET_SUBJECT;
-use super::inventory::{Inventory, Readers, source_of};
+use super::inventory::{Inventory, Readers, label_of, source_of};
 use super::minio_config::MinioSettings;
 
 /// The number of dropped settings that the record of a migration retains.
@@ -74,8 +74,9 @@ pub(super) fn owner_of(
 /// Adds the `losses` that a migration does not list yet.
 pub(super) fn note_losses(migration: &mut Migration, losses: &[String]) {
     let (known, further) = (&mut migration.not_kept, FURTHER_LOSSES.to_owned());
+    let setting = label_of(LossKind::Settings);
     for loss in losses {
-        let limit = if loss.ends_with("[settings]") { NOT_KEPT_MAX } else { SERIOUS_LOSSES_MAX };
+        let limit = if loss.ends_with(&setting) { NOT_KEPT_MAX } else { SERIOUS_LOSSES_MAX };
         let line = if known.len() < limit || known.contains(loss) { loss } else { &further };
         if !known.contains(line) {
             known.push(line.clone());

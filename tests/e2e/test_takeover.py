@@ -1,6 +1,7 @@
 """Takeovers of drives that a real MinIO wrote. Quorate must give the answers that MinIO gave."""
 
 import contextlib
+import functools
 import json
 import os
 import pathlib
@@ -11,6 +12,7 @@ import time
 import urllib.error
 import urllib.request
 from collections.abc import Iterator
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -18,6 +20,7 @@ import pytest
 from answers import Answers, assert_same, attempt, contents, listing, permissions
 from cluster import PATIENCE_SECONDS, clean_environment, until
 from content import GIB, MIB, data, digest
+from iam_accounts import client, trust
 from minio_server import BUCKETS, ROOT, UNTIL, VARIABLES, Minio, s3_client, statement
 from replicas import put_parts
 from servers import KV_PORT, Server
@@ -523,6 +526,66 @@ def test_an_acceptance_opens_the_port_although_a_scan_hangs(new_takeover: Any) -
             waiting.kill()
 
     assert attempt(s3_client(it.server.s3_url, ("bob", "bob-secret")).list_buckets) == {"Error": 403}
+
+
+def test_an_acceptance_waits_for_a_slow_drive_and_admits_no_other(new_takeover: Any) -> None:
+    it = new_takeover("2025", 1)
+    with it.minio:
+        it.minio.mc("mc mb store/photos; mc admin user add store bob bob-secret")
+    it.server.start("--take-over")
+    assert it.migrate("status", "--wait")["state"] == "ready"
+    with it.minio:
+        it.minio.mc("mc admin user rm store bob")
+    assert it.migrate("compare", code=3)["changed"] == ["the user 'bob'"]
+    settings, pipe = it.drives[0] / ".minio.sys/buckets/photos/.metadata.bin/xl.meta", it.minio.home / "pipe"
+    saved = settings.rename(it.minio.home / "saved")
+    os.mkfifo(pipe)
+    os.link(pipe, settings)
+
+    command = [it.server.binary, "migrate", "compare", "--skip-failed=changes"]
+    with subprocess.Popen(command, env=clean_environment(**it.server.exports)) as first:
+        try:
+            # This call returns once the server has opened the file.
+            with pipe.open("wb") as slow:
+                content = saved.read_bytes()
+                saved.rename(settings)
+                second = it.server.cli(*command[1:], check=False)
+                assert second.returncode == 1 and "still copying" in second.stderr, second.stdout + second.stderr
+                assert attempt(it.s3.list_buckets) == {"Error": 503}
+                slow.write(content)
+            assert first.wait(PATIENCE_SECONDS) == 0
+        finally:
+            first.kill()
+
+    until(lambda: "Buckets" in attempt(it.s3.list_buckets), PATIENCE_SECONDS, it.server.tail)
+    assert attempt(s3_client(it.server.s3_url, ("bob", "bob-secret")).list_buckets) == {"Error": 403}
+
+
+def test_a_role_does_not_gain_the_default_policy_that_minio_restored(new_takeover: Any) -> None:
+    it = new_takeover("2025", 1)
+    narrow = {"Version": "2012-10-17", "Statement": [statement("Allow", ["s3:ListBucket"], "photos")]}
+    (it.minio.home / "narrow.json").write_text(json.dumps(narrow))
+    with it.minio:
+        it.minio.mc("mc mb store/photos; mc admin user add store bob bob-secret")
+        it.minio.mc("mc admin policy info store readwrite --policy-file default.json")
+        it.minio.mc("mc admin policy create store readwrite narrow.json")
+    node: Any = SimpleNamespace(endpoint=it.server.start("--take-over").s3_url)
+    iam, sts = client(node, "iam", ROOT), client(node, "sts", ("bob", "bob-secret"))
+    role = iam.create_role(RoleName="job", AssumeRolePolicyDocument=trust(iam.get_user(UserName="bob")["User"]["Arn"]))
+    (policy,) = (found for found in iam.list_policies(Scope="Local")["Policies"] if found["PolicyName"] == "readwrite")
+    iam.attach_role_policy(RoleName="job", PolicyArn=policy["Arn"])
+    assume = functools.partial(attempt, sts.assume_role, RoleArn=role["Role"]["Arn"], RoleSessionName="job")
+    assert "Credentials" in assume()
+    assert it.migrate("status", "--wait")["state"] == "ready"
+    with it.minio:
+        it.minio.mc("mc admin policy create store readwrite default.json")
+    assert it.migrate("compare", code=3)["changed"] == ["the policy 'readwrite'"]
+
+    it.migrate("compare", "--skip-failed=changes")
+
+    until(lambda: "Buckets" in attempt(it.s3.list_buckets), PATIENCE_SECONDS, it.server.tail)
+    assert assume() == {"Error": 403}
+    assert iam.list_attached_role_policies(RoleName="job")["AttachedPolicies"] == []
 
 
 def test_policies_cover_versions_as_in_minio(new_takeover: Any) -> None:
