@@ -22,7 +22,7 @@ mod take_over;
 pub use check::{CheckReport, SpaceEstimate, check};
 pub use inventory::{OPENER, source_of};
 pub use minio_config::{COMPRESSION_SWITCHES, MinioSettings, https_remedy};
-pub use minio_rules::{minio_remedy, parse_switch, requests_feature};
+pub use minio_rules::{is_minio_variable, minio_remedy, parse_switch, requests_feature};
 pub use salvaged::{BUCKETS_FILE, INDEX_DIRECTORY, SalvagedBucket};
 pub use start::Migrator;
 pub use take_over::{MIGRATION_GUIDE, OWN_DIRECTORY, TakeOver};

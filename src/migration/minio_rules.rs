@@ -9,7 +9,7 @@ const SETTING: Option<LossKind> = Some(LossKind::Settings);
 const HARMLESS: Option<LossKind> = None;
 const NO_EQUIVALENT: &str = "Quorate has no equivalent";
 
-/// The starts of names after `MINIO_`, with the kind of their loss and the remedy. The first match
+/// The starts of [short names](short_name), with the kind of their loss and the remedy. The first match
 /// applies.
 #[rustfmt::skip]
 const RULES: &[(&[&str], Option<LossKind>, &str)] = &[
@@ -24,6 +24,7 @@ const RULES: &[(&[&str], Option<LossKind>, &str)] = &[
     (&["BROWSER_HSTS_"], ACCESS, "let a proxy in front of the console send Strict-Transport-Security"),
     (&["API_SECURE_CIPHERS"], ACCESS, "let a proxy terminate TLS for clients that need weak ciphers"),
     (&["LAMBDA_"], ACCESS, "Quorate transforms no objects, so review who may read the originals"),
+    (&["_SCANNER"], ACCESS, "lifecycle rules that MinIO did not apply take effect after the finish, so review them"),
     (&["NTP_SERVER"], ACCESS, "object lock uses the clocks of the servers, so synchronize them"),
     (&["AUDIT_WEBHOOK_QUEUE_DIR"], ACCESS, "let MinIO deliver its queue first, and set audit.file to keep the lines that the webhook misses"),
     (&["AUDIT_"], ACCESS, "set audit.webhook_url or audit.file"),
@@ -36,7 +37,7 @@ const RULES: &[(&[&str], Option<LossKind>, &str)] = &[
     (&["CERT_PASSWD"], ACCESS, "set s3.tls_key to a key without a password"),
     (&["API_CORS_ALLOW_ORIGIN"], SETTING, "list origins such as https://*.example.org in s3.cors_origins"),
     (&["API_STALE_UPLOADS_EXPIRY"], SETTING, "set s3.abort_uploads_after to a duration such as 24h"),
-    (&["API_OBJECT_MAX_VERSIONS"], SETTING, "run 'mc ilm rule add --noncurrent-expire-newer NUMBER' for each bucket"),
+    (&["API_OBJECT_MAX_VERSIONS", "_OBJECT_MAX_VERSIONS"], SETTING, "run 'mc ilm rule add --noncurrent-expire-newer NUMBER' for each bucket"),
     (&["STORAGE_CLASS_", "ERASURE_SET_"], SETTING, "Quorate stores replicas or erasure-coded fragments on different nodes, as QUORATE_CLASSES__STANDARD specifies"),
     (&["REGION", "SITE_REGION"], SETTING, "set s3.region; otherwise, every region is accepted"),
     (&["SITE_REPLICATION"], SETTING, "join the clusters with 'quorate site'"),
@@ -58,7 +59,7 @@ const RULES: &[(&[&str], Option<LossKind>, &str)] = &[
     (&["CACHE"], HARMLESS, "set limits.read_cache"),
     (&["SHUTDOWN_TIMEOUT"], HARMLESS, "set node.stop_timeout"),
     (&["UPDATE", "CALLHOME_", "SUBNET_"], HARMLESS, "remove the setting; Quorate never contacts a vendor"),
-    (&["API_LIST_QUORUM", "API_REPLICATION_", "API_EXTEND_LIST", "CI_CD", "SITE_NAME"], HARMLESS, NO_EQUIVALENT),
+    (&["API_LIST_QUORUM", "API_REPLICATION_", "API_EXTEND_LIST", "CI_CD", "SITE_NAME", "_SERVER_LOCAL"], HARMLESS, NO_EQUIVALENT),
 ];
 
 /// Parts of the names that only tune or describe something, in the subsystems without targets.
@@ -109,13 +110,28 @@ pub fn parse_switch(value: &str) -> Option<bool> {
 pub fn requests_feature(variable: &str, value: &str) -> bool {
     match variable {
         // MinIO turns these off for every other value, even for `true`.
-        "MINIO_API_ROOT_ACCESS" | "MINIO_API_SECURE_CIPHERS" => trim_value(value) != "on",
+        "MINIO_API_ROOT_ACCESS" | "MINIO_API_SECURE_CIPHERS" | "_MINIO_SCANNER" => {
+            trim_value(value) != "on"
+        }
         _ => parse_switch(value) != Some(false) && trim_value(value) != "EC:0",
     }
 }
 
+/// Returns the name of a variable after `MINIO_`. That of an internal one, which starts with `_MINIO_`,
+/// keeps an underscore.
+fn short_name(variable: &str) -> Option<&str> {
+    let internal = || variable.strip_prefix("_MINIO").filter(|it| it.starts_with('_'));
+    variable.strip_prefix("MINIO_").or_else(internal)
+}
+
+/// Returns whether a variable belongs to MinIO.
+#[must_use]
+pub fn is_minio_variable(variable: &str) -> bool {
+    short_name(variable).is_some()
+}
+
 fn rule_of(variable: &str) -> (Option<LossKind>, &'static str) {
-    let name = variable.strip_prefix("MINIO_").unwrap_or(variable);
+    let name = short_name(variable).unwrap_or(variable);
     let found = RULES.iter().find(|(starts, ..)| starts.iter().any(|it| name.starts_with(it)));
     found.map_or((SETTING, NO_EQUIVALENT), |(_, kind, remedy)| (*kind, remedy))
 }
@@ -143,7 +159,7 @@ fn is_incidental(name: &str, value: &str) -> bool {
 
 /// Returns what is lost if Quorate does not apply a setting, or `None` if that is harmless.
 pub(super) fn loss_of(variable: &str, value: &str) -> Option<LossKind> {
-    let (name, value) = (variable.strip_prefix("MINIO_")?, trim_value(value));
+    let (name, value) = (short_name(variable)?, trim_value(value));
     let is_default = DEFAULTS.iter().any(|(it, values)| *it == name && values.contains(&value));
     let mut flags = value.split_whitespace().filter(|it| it.starts_with('-'));
     let is_console_flag = name == "OPTS" && flags.all(|it| it.starts_with("--console-address"));

@@ -387,8 +387,8 @@ impl ConfigSource {
     }
 }
 
-/// Returns the `QUORATE_*` and `MINIO_*` environment variables. Other variables are ignored, so
-/// they need not be valid UTF-8.
+/// Returns the environment variables of Quorate and MinIO. Other variables are ignored, so they
+/// need not be valid UTF-8.
 ///
 /// # Errors
 /// Returns an error if a selected value is not valid UTF-8, or if MinIO's environment file cannot
@@ -398,7 +398,9 @@ pub fn relevant_variables(
 ) -> anyhow::Result<impl Iterator<Item = (String, String)>> {
     let mut found = Vec::new();
     for (variable, value) in environment {
-        let is_relevant = |name: &&str| name.starts_with("QUORATE_") || name.starts_with("MINIO_");
+        let is_relevant = |name: &&str| {
+            name.starts_with("QUORATE_") || quorate_migration::is_minio_variable(name)
+        };
         let Some(name) = variable.to_str().filter(is_relevant) else {
             continue;
         };

@@ -73,41 +73,37 @@ HARMLESS = {
     r"\w+_COMMENT|SITE_NAME": "They only describe the installation.",
     f"{TARGET}_(QUEUE_(LIMIT|SIZE)|BATCH_(SIZE|COMMIT_TIMEOUT))": "They size the buffers of a target.",
     f"{TARGET}_(MAX_RETRY|RETRY_INTERVAL|HTTP_TIMEOUT)": "Quorate retries a delivery without limit.",
-    r"\w+_WORKERS(_WAIT)?|API_REPLICATION_PRIORITY|_BATCH_REPLICATION_WALK_QUORUM": "They tune background work.",
+    r"\w+_WORKERS(_WAIT)?|API_REPLICATION_PRIORITY": "They tune background work.",
     "(SCANNER|CRAWLER)_(SPEED|IDLE_SPEED|CYCLE|DELAY|MAX_WAIT)": "They set the pace of the scanner.",
     "SCANNER_ALERT_EXCESS_(VERSIONS|FOLDERS)": "They warn of shapes that slow down MinIO's layout.",
-    "HEAL_(BITROTSCAN|MAX_IO|MAX_SLEEP)|_AUTO_DRIVE_HEALING": "Quorate always scrubs and repairs.",
+    "HEAL_(BITROTSCAN|MAX_IO|MAX_SLEEP)": "Quorate always scrubs and repairs.",
     "(API_)?DELETE_CLEANUP_INTERVAL|API_STALE_UPLOADS_CLEANUP_INTERVAL": "They only delay the release of space.",
     "API_(REQUESTS_MAX|(REQUESTS|CLUSTER|REMOTE_TRANSPORT)_DEADLINE)|MEMLIMIT": "Quorate has its own load limits.",
     "(CONN_USER|IDLE|READ_HEADER|SHUTDOWN)_TIMEOUT|(RECV|SEND)_BUF_SIZE": "They tune connections.",
     "DNS_CACHE_TTL|MAX_IDLE_CONNS_PER_HOST|_LOCK_RETRY_INTERVAL": "They tune the traffic between servers.",
-    "API_(DISABLE_)?ODIRECT|_?(DRIVE|DISK)_MAX_TIMEOUT|_DRIVE_ACTIVE_MONITORING": "They tune the use of drives.",
+    "API_(DISABLE_)?ODIRECT|_?(DRIVE|DISK)_MAX_TIMEOUT": "They tune the use of drives.",
     "API_LIST_QUORUM|API_SYNC_EVENTS": "Listings are consistent, and an event is stored with its write.",
-    "_IAM_(GROUP_REFRESH|SINGLE_FLIGHT)": "They tune MinIO's cache of identities.",
     "COMPRESS(ION)?(_ENABLE|_EXTENSIONS|_MIME_?TYPES|_ALLOW_ENCRYPTION)?": "Callers get the same bytes.",
     "ERASURE_SET_DRIVE_COUNT": "A takeover reads the layout from the drives.",
     "BROWSER(_REDIRECT(_URL)?|_LOGIN_ANIMATION)?|CONSOLE_ADDRESS": "The console is at admin.listen, behind a sign-in.",
     "BROWSER_(CSP|CONTENT_SECURITY|REFERRER)_POLICY": "They are written for the pages of MinIO's console.",
     "PROMETHEUS_(URL|JOB_ID|EXTRA_LABELS|AUTH_TOKEN)": "They feed the charts of MinIO's console.",
     "PROMETHEUS_(AUTH_TYPE|OPEN_METRICS)": "Quorate has other metrics, at admin.listen.",
-    "SERVER_URL|PUBLIC_IPS|_SERVER_LOCAL|_REVERSE_PROXY|_DECOM_ENDPOINT_HOST": "They tell MinIO its own address.",
+    "SERVER_URL|PUBLIC_IPS|_SERVER_LOCAL": "They tell MinIO its own address.",
     "UPDATE(_MINISIGN_PUBKEY)?|CALLHOME_(ENABLE|FREQUENCY)": "Quorate never contacts a vendor.",
-    "SUBNET_(LICENSE|API_KEY|PROXY)|_SUBNET_URL": "They concern the vendor's support.",
-    "CI_CD|CONSOLE_DEBUG_LOGLEVEL|_(KAFKA|SERVER)_DEBUG|_DEBUG_NO_EXIT|_DSYNC_TRACE": "They are for debugging.",
-    "_VEEAM_FORCE_SC": "It renames remote tiers, which the check lists.",
+    "SUBNET_(LICENSE|API_KEY|PROXY)": "They concern the vendor's support.",
+    "CI_CD|CONSOLE_DEBUG_LOGLEVEL": "They are for debugging.",
 }
 
 # The variables that restrict access, authenticate callers, audit or encrypt.
 ACCESS = (
     r"(AUDIT|ETCD|IAM|IDENTITY|KMS|LAMBDA|POLICY|BROWSER_HSTS)_\w+|API_ROOT_ACCESS|API_SECURE_CIPHERS|CERT_PASSWD"
-    "|(STS|BROWSER_SESSION)_DURATION|ADDRESS|INTERFACE|CONFIG|OPTS|DNS_WEBHOOK_ENDPOINT|NTP_SERVER|WORM"
+    "|(STS|BROWSER_SESSION)_DURATION|ADDRESS|INTERFACE|CONFIG|OPTS|DNS_WEBHOOK_ENDPOINT|NTP_SERVER|WORM|_SCANNER"
 )
-# Quorate reads no name that starts with an underscore. The first limits versions, and the second stops lifecycle rules.
-OVERLOOKED = {"_OBJECT_MAX_VERSIONS": "5", "_SCANNER": "off"}
 
 # The first match gives a value that is not the default. The others get a URL on loopback.
 VALUES = {
-    "API_(ROOT_ACCESS|SECURE_CIPHERS|ODIRECT)|BROWSER(_REDIRECT|_LOGIN_ANIMATION)?|UPDATE": "off",
+    "API_(ROOT_ACCESS|SECURE_CIPHERS|ODIRECT)|BROWSER(_REDIRECT|_LOGIN_ANIMATION)?|UPDATE|_SCANNER": "off",
     r"\w+_(ENABLE|TLS|SASL|SKIP_VERIFY|PRELOAD|DOMAINS|SUBDOMAINS)|COMPRESS|WORM": "on",
     r"\w+_(SIZE|LIMIT|COUNT|WORKERS|VERSIONS|SECONDS)": "7",
     r"\w+_(DURATION|INTERVAL|TIMEOUT|DEADLINE)": "7m",
@@ -163,7 +159,7 @@ def release(tmp_path_factory: pytest.TempPathFactory) -> Release:
 # The last two targets have names that resemble tuning and the variables of a Kubernetes service.
 @pytest.mark.parametrize("suffix", ["", "_primary", "_MY_QUEUE_TTL", "_SERVICE_PORTAL"])
 def test_every_variable_is_kept_harmless_or_listed(release: Release, suffix: str) -> None:
-    names = release.targeted if suffix else release.names - set(OVERLOOKED)
+    names = release.targeted if suffix else release.names
     # A target needs its kept variables. The others would replace the credential or the drives.
     given = {variable(it) + suffix: it for it in sorted(names) if it in release.targeted or not matching(KEPT, it)}
 
@@ -180,13 +176,6 @@ def test_every_variable_is_kept_harmless_or_listed(release: Release, suffix: str
             faults.append(f"{full} is listed as {listed.get(full)}, but must be one of {expected}")
     if faults:
         pytest.fail("\n".join(faults), pytrace=False)
-
-
-@pytest.mark.xfail(strict=True, reason="Quorate reads only the variables that start with MINIO_")
-def test_internal_variables_that_change_answers_are_listed(release: Release) -> None:
-    given = {variable(name): value for name, value in OVERLOOKED.items()}
-
-    assert set(release.check(given)) == set(given)
 
 
 @pytest.mark.parametrize("value", ["on", "no", "true"])

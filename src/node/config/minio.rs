@@ -16,8 +16,8 @@ use std::path::{Path, PathBuf};
 use quorate_base::types::{decode_text, trim_value};
 use quorate_cluster::membership::IDENTITY_FILE;
 use quorate_migration::{
-    COMPRESSION_SWITCHES, MIGRATION_GUIDE, MinioSettings, minio_remedy, parse_switch,
-    requests_feature,
+    COMPRESSION_SWITCHES, MIGRATION_GUIDE, MinioSettings, is_minio_variable, minio_remedy,
+    parse_switch, requests_feature,
 };
 
 use super::Config;
@@ -95,7 +95,7 @@ impl MinioVariables {
     /// Selects MinIO's variables from `environment`.
     pub fn new(environment: impl Iterator<Item = (String, String)>) -> Self {
         let trimmed = environment.map(|(name, value)| (name, value.trim().to_owned()));
-        Self(trimmed.filter(|(name, it)| name.starts_with("MINIO_") && !it.is_empty()).collect())
+        Self(trimmed.filter(|(name, it)| is_minio_variable(name) && !it.is_empty()).collect())
     }
 
     /// Checks that no variable requests a storage feature that Quorate does not provide.
@@ -346,7 +346,7 @@ pub fn with_minio_env_file(
         let (name, value) = assignment
             .ok_or_else(|| unusable(format!("line {number} does not have the form NAME=value")))?;
         let name = name.trim();
-        if name.starts_with("MINIO_") {
+        if is_minio_variable(name) {
             // A line that sets `NAME` also overrides `NAME_FILE` in the environment.
             environment.retain(|(it, _)| it != name && it.strip_suffix("_FILE") != Some(name));
             environment.push((name.to_owned(), trim_value(value).to_owned()));
@@ -365,5 +365,5 @@ pub fn ignored_minio_variables(names: impl Iterator<Item = String>) -> Vec<Strin
             || minio_notify::is_supported(name)
             || minio_settings::is_supported(name)
     };
-    names.filter(|name| name.starts_with("MINIO_") && !is_read(name)).collect()
+    names.filter(|name| is_minio_variable(name) && !is_read(name)).collect()
 }
