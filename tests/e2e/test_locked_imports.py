@@ -83,9 +83,10 @@ def test_the_bytes_are_kept_if_the_operator_gives_up_a_lock(cluster: Cluster, ne
     m = locked_origin(cluster, account.node.endpoint, account.key)
     key = account.user("reader", allow(["s3:ListBucket", "s3:GetObject*"]))
     m.node.cli("target", "set", m.name, "--access-key-id", key[0], f"--secret-access-key={key[1]}")
-    # The key may not read the bucket's configuration, and the first object does not reveal it.
+    # The key may not read the bucket's configuration, and the first object has no lock.
     m.old.put_object(**m.at("a", Body=b"a"))
-    m.start("--owner", cluster.key[0])
+    assert "may not read object locks" in m.command(m.name, "--from", m.name, code=1)
+    m.start("--owner", cluster.key[0], "--skip-unsupported")
 
     assert m.command("wait", m.name, "--timeout", "60", code=3)["last_pass"]["failed"] == 3
     m.command("finish", m.name, "--skip-failed=versions", "--timeout", "60", code=3)

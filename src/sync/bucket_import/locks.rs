@@ -1,6 +1,6 @@
 //! The retention periods and legal holds of an origin's objects.
 
-use http::{HeaderMap, HeaderValue, Method, header};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, header};
 
 use quorate_macros::boxed;
 use quorate_network::client::outbound::read_body;
@@ -33,7 +33,7 @@ fn is_absent(error: &RemoteError) -> bool {
 
 impl RemoteOrigin {
     /// Returns whether the origin says that its objects can have locks of their own, or `None` if it denies
-    /// both that answer and the lock of the `first` object.
+    /// that answer, and the `first` object does not settle it.
     pub(super) async fn has_object_lock(
         &self,
         first: &ObjectPage,
@@ -47,9 +47,11 @@ impl RemoteOrigin {
                     return Ok(first.next.is_none().then_some(false));
                 };
                 let mut lock = HeaderMap::new();
-                match self.complete_lock(&object.key, &mut lock).await {
+                match self.complete_lock((&object.key, &object.etag), &mut lock).await {
+                    Ok(_) if !lock.is_empty() => Ok(Some(true)),
+                    Ok(is_lockable) => Ok((!is_lockable).then_some(false)),
                     Err(ImportError::Invalid(_)) => Ok(None),
-                    read => read.map(|()| Some(!lock.is_empty())),
+                    Err(error) => Err(error),
                 }
             }
             // A store without the operation may answer with a listing.
@@ -60,38 +62,61 @@ impl RemoteOrigin {
     }
 
     /// Adds the lock that the origin has omitted from the `headers` of an object, or fails if the origin
-    /// withholds it. S3 omits the headers that a caller may not read.
+    /// withholds it. S3 omits the headers that a caller may not read. Returns whether an answer suggests
+    /// that the bucket has object lock.
     #[boxed]
     pub(super) async fn complete_lock(
         &self,
-        key: &str,
+        (key, etag): (&str, &str),
         headers: &mut HeaderMap,
-    ) -> Result<(), ImportError> {
+    ) -> Result<bool, ImportError> {
+        let mut is_lockable = false;
         for (resource, action, fields) in QUERIES {
             if fields.iter().any(|it| headers.contains_key(it.1)) {
                 continue;
             }
-            let request = S3Request::new(Method::GET, key).query(resource, "");
-            let document = match self.0.send(request).await {
-                // A store without the operation may answer with the object.
-                Ok(response) if response.headers().contains_key(header::ETAG) => continue,
-                Ok(response) => read_body(response.into_body(), DOCUMENT_BYTES_MAX).await,
+            match self
+                .lock_document(S3Request::new(Method::GET, key).query(resource, ""), etag)
+                .await
+            {
+                Ok(None) => {}
+                Ok(Some(document)) => {
+                    is_lockable = true;
+                    headers.extend(fields.iter().filter_map(|(element, name)| {
+                        let value = document.text_of(element).filter(|it| !it.is_empty())?;
+                        Some((HeaderName::from_static(name), HeaderValue::from_str(value).ok()?))
+                    }));
+                }
                 Err(error) if error.status() == Some(403) => {
                     let reason = format!("the target's access key needs s3:{action}");
                     return Err(ImportError::Invalid(reason));
                 }
-                Err(error) if is_absent(&error) => continue,
-                Err(error) => return Err(error.into()),
-            };
-            let document = document.map_err(RemoteError::from)?;
-            let Ok(document) = XmlElement::parse(&document) else { continue };
-            for (element, name) in fields {
-                let value = document.text_of(element).filter(|it| !it.is_empty());
-                if let Some(value) = value.and_then(|it| HeaderValue::from_str(it).ok()) {
-                    headers.insert(*name, value);
+                Err(error) if is_absent(&error) => {
+                    is_lockable |= error.code() == "NoSuchObjectLockConfiguration";
                 }
+                Err(error) => return Err(error.into()),
             }
         }
-        Ok(())
+        Ok(is_lockable)
+    }
+
+    /// Returns `None` if the store lacks the operation, and answers with the object or with nothing.
+    async fn lock_document(
+        &self,
+        request: S3Request,
+        etag: &str,
+    ) -> Result<Option<XmlElement>, RemoteError> {
+        let (parts, body) = self.0.send(request).await?.into_parts();
+        let sent = parts.headers.get(header::ETAG).and_then(|it| it.to_str().ok());
+        if sent.is_some_and(|it| it.trim_matches('"') == etag) {
+            return Ok(None);
+        }
+        let text = read_body(body, DOCUMENT_BYTES_MAX).await?;
+        match (!text.is_empty()).then(|| XmlElement::parse(&text)).transpose()? {
+            Some(document) if document.name == "Error" => {
+                Err(RemoteError::Malformed("the lock's document is an error".to_owned()))
+            }
+            document => Ok(document),
+        }
     }
 }

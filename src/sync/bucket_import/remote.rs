@@ -258,7 +258,7 @@ impl RemoteOrigin {
         let tags = if has_tags { self.tags(key).await? } else { Vec::new() };
         let mut head = head.clone();
         if bucket.lock.is_some() {
-            self.complete_lock(key.as_str(), &mut head.headers).await?;
+            self.complete_lock((key.as_str(), &head.etag), &mut head.headers).await?;
         }
         let mut object = object_of(&head, tags)?;
         // Only a backup may choose among this cluster's keys.
