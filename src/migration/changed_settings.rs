@@ -24,6 +24,8 @@ pub(super) const CONFIG_SUBJECT: &str = "the server's configuration";
 const EXTERNAL_SUBJECT: &str = "the rights of external identities";
 /// The digest of a subject that damage hides.
 pub(super) const UNREADABLE_DIGEST: u32 = u32::MAX;
+/// The digest of a subject whose second copy has begun. It has changed, even if the source undoes its change.
+const COPYING_DIGEST: u32 = u32::MAX - 1;
 /// The time for which an acceptance waits for the drives before it gives up a known change.
 const COPY_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(30 * 60);
 
@@ -95,6 +97,13 @@ fn still_accepted<'a>(migration: &Migration, accepted: &'a [String]) -> &'a [Str
     let is_current =
         migration.changed.iter().all(is_seen) && migration.changed.len() == accepted.len();
     if is_current { accepted } else { &[] }
+}
+
+/// Keeps `subjects` changed until they are resolved, because a crash can leave their copy in any state.
+pub(super) fn begin_copy(migration: &mut Migration, subjects: &[&String]) {
+    for subject in subjects {
+        migration.fingerprints.insert((*subject).clone(), COPYING_DIGEST);
+    }
 }
 
 /// Makes `now` the known state of the `resolved` subjects, and of those that version 0.4.0 did not record.
@@ -261,7 +270,9 @@ impl Migrator<'_> {
 mod tests {
     use quorate_sync::bucket_import::migration::{Migration, UNREADABLE, UNRECORDED};
 
-    use super::{Fingerprints, UNREADABLE_DIGEST, changed, give_up, note_losses, resolve};
+    use super::{
+        Fingerprints, UNREADABLE_DIGEST, begin_copy, changed, give_up, note_losses, resolve,
+    };
 
     /// The record of a takeover as version 0.4.0 stores it.
     const OLD_RECORD: &str = r#"{
@@ -365,6 +376,20 @@ mod tests {
         give_up(&mut migration, &ada);
 
         assert_eq!(changed(&migration, None), [UNREADABLE]);
+    }
+
+    #[test]
+    fn interrupted_copy_is_repeated_although_the_source_has_undone_its_change() {
+        let mut migration: Migration = serde_json::from_str(OLD_RECORD).unwrap();
+        let (now, subjects) =
+            (users(&["ada"]), ["ada", "bob"].map(|it| format!("the user '{it}'")));
+        migration.fingerprints = now.clone();
+
+        begin_copy(&mut migration, &Vec::from_iter(&subjects));
+
+        assert_eq!(changed(&migration, Some(&now)), subjects);
+        resolve(&mut migration, Some(&now), &subjects);
+        assert_eq!(changed(&migration, Some(&now)), [""; 0]);
     }
 
     #[test]

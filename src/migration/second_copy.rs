@@ -10,10 +10,10 @@ use quorate_registry::identities::IdentityKind;
 use quorate_registry::settings::SettingsChange;
 use quorate_registry::{BucketRecord, RegistryError};
 use quorate_sync::bucket_import::ImportError;
-use quorate_sync::bucket_import::migration::{LossKind, Migration};
+use quorate_sync::bucket_import::migration::{LossKind, Migration, Stage};
 
 use super::bucket_plan::BucketPlan;
-use super::changed_settings::{BUCKET_SUBJECT, CONFIG_SUBJECT, identity_of};
+use super::changed_settings::{BUCKET_SUBJECT, CONFIG_SUBJECT, begin_copy, identity_of};
 use super::inventory::Inventory;
 use super::start::{Migrator, identity_error, owner_of};
 
@@ -27,6 +27,9 @@ impl Migrator<'_> {
         subjects: &[String],
     ) -> Result<(), ImportError> {
         let registry = self.registry();
+        let known: Vec<_> =
+            subjects.iter().filter(|it| migration.fingerprints.get(*it).is_some()).collect();
+        self.importer.edit_migration(Stage::Running, &|it| begin_copy(it, &known)).await?;
         for name in &migration.buckets {
             let is_changed = subjects.contains(&format!("{BUCKET_SUBJECT} '{name}'"));
             let plan = inventory.buckets.iter_mut().find(|it| it.name.as_str() == name);
@@ -85,6 +88,13 @@ impl Migrator<'_> {
                 IdentityKind::Role => None,
             }));
         }
+        // A namesake of a new identity belongs to this cluster, so a repetition must not replace it.
+        let is_stored = |(kind, name): (ImportedKind, String)| {
+            plan.skipped.iter().all(|it| (it.kind, &it.name) != (kind, &name))
+        };
+        let stored: Vec<_> =
+            subjects.iter().filter(|it| identity_of(it).is_some_and(is_stored)).collect();
+        self.importer.edit_migration(Stage::Running, &|it| begin_copy(it, &stored)).await?;
         self.store_identities(&plan.request, owner, &outdated).await
     }
 
