@@ -8,6 +8,7 @@ import shutil
 import time
 
 import botocore.exceptions
+import pytest
 
 from cluster import FEW_PARTITIONS, until
 from content import KIB, data
@@ -120,6 +121,7 @@ def test_values_of_both_sides_stand_side_by_side_when_all_are_back(new_cluster):
     )
 
 
+@pytest.mark.lengthy
 def test_a_wiped_node_is_refilled_while_the_others_serve(new_cluster):
     # With a short repair interval, verifications would expire faster than a busy machine renews them.
     cluster = new_cluster(3)

@@ -168,6 +168,7 @@ def test_an_interrupted_restore_of_a_cluster_is_resumed(clusters: Clusters, new_
     assert contents(new.s3(key), "again") == GOOD and entries(new, key, "again") == good
 
 
+@pytest.mark.lengthy
 def test_the_setup_endangers_no_data_at_the_backup(clusters: Clusters, new_cluster: Any) -> None:
     node, backup = clusters.production, clusters.backup.s3()
     node.s3().create_bucket(Bucket="taken")

@@ -173,6 +173,7 @@ def test_a_restore_equals_the_cluster_before_the_attack(stores: Stores, new_clus
     assert restored.get_bucket_lifecycle_configuration(Bucket="present")["Rules"][0]["Status"] == "Enabled"
 
 
+@pytest.mark.lengthy
 def test_a_test_finds_an_emptied_copy_and_a_setup_repairs_it(stores: Stores) -> None:
     node, owner = stores.production, stores.owner
     stores.run(node, "setup")
@@ -204,6 +205,7 @@ def test_a_test_finds_an_emptied_copy_and_a_setup_repairs_it(stores: Stores) -> 
     assert model(node, node.cluster.key, "again") == model(node, node.cluster.key, "present")
 
 
+@pytest.mark.lengthy
 def test_only_the_operator_ends_a_backup(stores: Stores) -> None:
     node, s3 = stores.production, stores.production.s3()
     stores.run(node, "setup")

@@ -711,6 +711,7 @@ def test_the_admin_api_describes_a_server_as_its_document_says(tmp_path):
             OAS31Validator({**schema, "components": document["components"]}).validate(json.loads(server.admin(path)))
 
 
+@pytest.mark.lengthy
 def test_the_integrity_page_names_lost_objects_and_acknowledges_the_loss(new_tab, new_cluster, tmp_path):
     cluster = new_cluster(2)
     node, client = cluster.nodes[0], cluster.nodes[0].s3()

@@ -151,6 +151,7 @@ def test_entries_are_neither_called_objects_nor_linearizable(operator: Tab, clus
     operator.pictures("guarantee")
 
 
+@pytest.mark.lengthy
 def test_the_last_node_lists_its_keys_on_request(
     new_tab: Callable[..., Tab], new_cluster: Callable[..., Cluster]
 ) -> None:

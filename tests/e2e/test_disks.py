@@ -87,6 +87,7 @@ def pulled(folder):
         yield
 
 
+@pytest.mark.lengthy
 def test_a_disk_is_pulled_under_load_and_no_request_fails(new_cluster):
     cluster = new_cluster(3)
     node, second, third = cluster.nodes

@@ -1,5 +1,7 @@
 """Doubling the partitions in a layout plan, together with a membership change and under load."""
 
+import pytest
+
 from load import Load
 from membership import (
     PARTITIONS,
@@ -17,6 +19,7 @@ __all__ = ["small_cluster"]  # Marks the imported fixture as used.
 DOUBLE = ("layout", "stage", "double-partitions")
 
 
+@pytest.mark.lengthy
 def test_ring_doubles_while_a_node_is_added_under_load(small_cluster):
     cluster = small_cluster(3)
     first, clients = cluster.nodes[0], [node.s3() for node in cluster.nodes]

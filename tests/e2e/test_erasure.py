@@ -31,6 +31,7 @@ def await_erasure(directories: list[pathlib.Path], wanted: dict[str, bytes]) -> 
     until(lambda: not any(on_disk(directories, wanted) for _ in range(2)), 120, lambda: on_disk(directories, wanted))
 
 
+@pytest.mark.lengthy
 def test_small_bodies_and_entries_leave_tables_log_and_backups(
     new_cluster: Callable[..., Cluster], tmp_path: pathlib.Path
 ) -> None:

@@ -101,6 +101,7 @@ def assert_exact(it):
     return expected
 
 
+@pytest.mark.lengthy
 def test_every_kind_of_version_is_exact_before_and_after_garbage_collection(pair):
     it = pair(versioned=True)
     where = {"Bucket": it.bucket, "Key": "plain"}

@@ -1,5 +1,7 @@
 """Failback of an unversioned bucket, in which every write of the failed home is delivered or set aside."""
 
+import pytest
+
 from cluster import FEW_PARTITIONS
 from site_pair import SitePair, contents, copy_states, eventually, read, report
 
@@ -16,6 +18,7 @@ def write_all(node, bucket, body, deleted=()):
             s3.put_object(Bucket=bucket, Key=key, Body=body)
 
 
+@pytest.mark.lengthy
 def test_every_conflicting_write_of_a_failed_home_is_set_aside(new_cluster, request):
     east, west = new_cluster(3, partitions=FEW_PARTITIONS), new_cluster(3, partitions=FEW_PARTITIONS)
     # With this delay, east learns of its failover while some of its deliveries are in flight.

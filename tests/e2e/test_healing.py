@@ -3,6 +3,8 @@
 
 import json
 
+import pytest
+
 from content import MIB, data
 from membership import (
     admin,
@@ -25,6 +27,7 @@ def member(via, name):
     return next(it for it in members if it["name"] == name)
 
 
+@pytest.mark.lengthy
 def test_redundancy_is_restored_and_the_returning_node_resurrects_nothing(small_cluster):
     cluster = small_cluster(4, more_config=CONFIG)
     first, _, third, fourth = cluster.nodes

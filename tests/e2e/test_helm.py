@@ -209,6 +209,7 @@ def test_a_pod_with_several_volumes_returns_at_a_new_address(install: Callable[.
     check_objects(pod)
 
 
+@pytest.mark.lengthy
 @needs_root
 def test_one_pod_grows_to_three_without_a_restart(install):
     release = install(nodes=1, ip_version=4)
@@ -229,6 +230,7 @@ def test_one_pod_grows_to_three_without_a_restart(install):
     check_objects(release.pods[2])
 
 
+@pytest.mark.lengthy
 @needs_root
 def test_a_lost_volume_is_rebuilt_in_an_ipv6_only_cluster(install):
     release = install(nodes=3, ip_version=6)

@@ -213,6 +213,7 @@ def test_without_versions_dates_stay_when_objects_move(short_days):
     assert (after["LastModified"], after["ETag"]) == (before["LastModified"], before["ETag"])
 
 
+@pytest.mark.lengthy
 def test_objects_that_move_become_fragments_and_can_be_read_all_the_while(new_cluster):
     """Six nodes are enough for an erasure code."""
     cluster = new_cluster(6, s3_config=f'lifecycle_day = "{DAY}s"')

@@ -1,5 +1,7 @@
 """Tombstones are purged and buckets are changed while several members are down."""
 
+import pytest
+
 from kv import Kv
 from membership import (
     admin,
@@ -25,6 +27,7 @@ def has_one_voter_per_zone(node):
     return not layout["is_moving"] and zones == sorted(set(ZONES.values()))
 
 
+@pytest.mark.lengthy
 def test_purges_and_bucket_changes_continue_while_two_members_are_down(small_cluster):
     cluster = small_cluster(5, zones=ZONES, more_config=FAST_PURGES)
     first, _, third, *down = cluster.nodes

@@ -86,6 +86,7 @@ def test_stored_drives_are_taken_over_without_minio(tmp_path: pathlib.Path) -> N
         it.server.kill()
 
 
+@pytest.mark.lengthy
 def test_another_cluster_arrives_with_its_version_ids(new_cluster: Any) -> None:
     old, new = new_cluster(1).nodes[0], new_cluster(1).nodes[0]
     expected = contents(filled(old))
@@ -159,6 +160,7 @@ def test_an_outage_is_reported_while_the_scan_waits(new_cluster: Any, bandwidth:
     until(lambda: status()["state"] == "ready", PATIENCE_SECONDS, lambda: str(status()))
 
 
+@pytest.mark.lengthy
 def test_a_backup_becomes_complete_after_the_finish(new_cluster: Any, tmp_path: pathlib.Path) -> None:
     old, new, backup = (new_cluster(1).nodes[0] for _ in range(3))
     client(old).create_bucket(Bucket="photos", ObjectLockEnabledForBucket=True)
@@ -189,6 +191,7 @@ def test_a_public_access_block_arrives_with_its_policy(new_cluster: Any) -> None
     assert attempt(s3_client(new.endpoint, None).get_object, Bucket="plain", Key="open") == {"Error": 403}
 
 
+@pytest.mark.lengthy
 def test_salvaged_data_arrives_with_its_history(new_cluster: Any, tmp_path: pathlib.Path) -> None:
     old, new = new_cluster(1).nodes[0], new_cluster(1).nodes[0]
     expected = contents(filled(old))

@@ -138,6 +138,7 @@ class Dns:
         self.hosts.write_text("".join(f"127.0.{subnet}.{node.number} n{node.number}.test\n" for node in nodes))
 
 
+@pytest.mark.lengthy
 def test_nodes_with_new_addresses_are_unready_until_dns_catches_up_and_then_serve(isolated):
     dns = Dns(isolated)
     dns.move_nodes(1)

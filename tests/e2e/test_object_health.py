@@ -54,6 +54,7 @@ def create_bucket(cluster, name, n):
     return first.s3()
 
 
+@pytest.mark.lengthy
 def test_unreadable_fragments_are_critical_although_every_quorum_is_up(small_cluster):
     cluster = small_cluster(6, more_config='[classes.STANDARD_IA]\ncode = "5+1"\n')
     first, client = cluster.nodes[0], create_bucket(cluster, "coded", 5)
@@ -87,6 +88,7 @@ def test_unreadable_fragments_are_critical_although_every_quorum_is_up(small_clu
     }  # fmt: skip
 
 
+@pytest.mark.lengthy
 def test_the_recovery_procedure_restores_every_object_and_clears_the_findings(small_cluster):
     cluster = small_cluster(3)
     first, client = cluster.nodes[0], create_bucket(cluster, "single", 1)

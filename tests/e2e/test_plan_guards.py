@@ -30,6 +30,7 @@ def members(node):
     return [member["name"] for member in admin(node, "layout")[1]["members"]]
 
 
+@pytest.mark.lengthy
 def test_cancel_does_not_give_up_the_only_replica(small_cluster):
     cluster = small_cluster(3)
     first = cluster.nodes[0]

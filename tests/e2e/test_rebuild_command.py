@@ -38,6 +38,7 @@ def must_not_start_empty(node):
     assert list(node.data_dir.iterdir()) == []
 
 
+@pytest.mark.lengthy
 def test_an_approval_rebuilds_one_member_once(cluster):
     first, second, third = cluster.nodes
     first.s3().create_bucket(Bucket="kept")

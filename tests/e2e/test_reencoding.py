@@ -177,6 +177,7 @@ def test_shrinking_from_six_nodes_to_three_reencodes_everything_first(zoned):
     assert_readable(client, "level-strong", ["during the plan"])
 
 
+@pytest.mark.lengthy
 def test_objects_written_during_an_outage_are_erasure_coded_afterwards(zoned):
     cluster = zoned("abcabc")
     first, client = cluster.nodes[0], cluster.nodes[0].s3()

@@ -93,6 +93,7 @@ def restart_under_load(cluster, node, secret, previous=None):
     assert (load.failures, load.wrong, load.audit([node.s3()])) == ([], [], [])
 
 
+@pytest.mark.lengthy
 def test_the_runbook_rotates_the_secret_under_load_and_loses_nothing(new_cluster):
     cluster = new_cluster(3, partitions=FEW_PARTITIONS)
     first, second, third = cluster.nodes

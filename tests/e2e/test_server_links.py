@@ -58,6 +58,7 @@ def in_own_network(work: Callable[[], T]) -> T:
         return thread.submit(enter).result()
 
 
+@pytest.mark.lengthy
 def test_servers_keep_one_connection_that_outlives_the_first_disk(tmp_path: pathlib.Path) -> None:
     with three_servers(tmp_path, disks=3) as servers:
         first, second, _ = servers

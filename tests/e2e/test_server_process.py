@@ -98,6 +98,7 @@ def begin_downloads(server: Server, count: int) -> Callable[[], None]:
     return complete
 
 
+@pytest.mark.lengthy
 def test_a_disk_that_vanishes_and_returns_fails_no_request(tmp_path: pathlib.Path) -> None:
     with Server(tmp_path) as server:
         pid, disk, complete_downloads = server.pid, server.disks[1], begin_downloads(server, 4)

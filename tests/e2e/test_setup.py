@@ -219,6 +219,7 @@ def test_clusters_with_their_own_files_become_sites_and_share_revocations(tmp_pa
                 assert is_public(bucket) == (bucket == "path")
 
 
+@pytest.mark.lengthy
 def test_nodes_that_start_with_different_files_end_with_the_newest(
     new_cluster: Callable[..., Cluster], tmp_path: pathlib.Path
 ) -> None:

@@ -8,6 +8,8 @@ import threading
 import time
 import urllib.request
 
+import pytest
+
 from cluster import FEW_PARTITIONS, until
 from content import KIB, MIB, data
 from membership import small_cluster
@@ -95,6 +97,7 @@ def complete_an_upload(client):
     return bodies[1] + bodies[3]
 
 
+@pytest.mark.lengthy
 def test_the_room_of_overwritten_and_deleted_objects_comes_back(new_cluster):
     cluster = new_cluster(3, partitions=FEW_PARTITIONS, more_config=QUICK)
     client = cluster.nodes[0].s3()
@@ -135,6 +138,7 @@ def lose_segments(node):
     node.start(wait=None)
 
 
+@pytest.mark.lengthy
 def test_what_a_node_missed_comes_to_it_and_is_as_good_as_what_the_others_have(new_cluster):
     cluster = new_cluster(3, partitions=FEW_PARTITIONS, more_config=QUICK)
     first, second, third = cluster.nodes
@@ -202,6 +206,7 @@ def test_a_damaged_chunk_is_mended_once_it_was_read(new_cluster):
     reads(third, bodies)
 
 
+@pytest.mark.lengthy
 def test_what_a_dead_gateway_had_written_is_freed(new_cluster):
     cluster = new_cluster(3, partitions=FEW_PARTITIONS, more_config=QUICK)
     first, second, _third = cluster.nodes
@@ -247,6 +252,7 @@ def at_level(level):
     return lambda request, **_: request.headers.add_header("x-quorate-level", level)
 
 
+@pytest.mark.lengthy
 def test_bytes_are_kept_for_owners_that_are_away_and_brought_to_them(small_cluster):
     # With three zones, every partition has a replica on one of the two nodes that go away.
     cluster = small_cluster(5, zones={3: "zone-2", 5: "zone-4"}, more_config=QUICK)

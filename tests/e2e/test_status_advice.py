@@ -42,6 +42,7 @@ def assert_without_quorum(node, partitions):
     assert not node.healthy("cluster")
 
 
+@pytest.mark.lengthy
 def test_two_of_three_lost_nodes_are_recovered_by_following_the_advice(small_cluster):
     cluster = small_cluster(3)
     first, second, third = cluster.nodes
@@ -74,6 +75,7 @@ def test_two_of_three_lost_nodes_are_recovered_by_following_the_advice(small_clu
     assert read_all(third, "kept", bodies) == {200}
 
 
+@pytest.mark.lengthy
 def test_joining_replicas_do_not_count_while_one_node_is_lost_and_one_is_down(small_cluster):
     cluster = small_cluster(5)
     first, _, _, fourth, fifth = cluster.nodes
