@@ -162,8 +162,10 @@ class Store:
                 assert len(disks) == len(self.server.disks), f"one disk stopped the server: {self.server.tail()}"
                 assert REMEDY.search(self.server.log().rpartition("error: ")[2]), self.server.tail()
             assert "panicked" not in self.server.log()
-        for disk, own in targets:
-            self.put_back(disk, own)
+        # Without its final newline, this file is intact. The start advanced it, so the original would be a rollback.
+        if not (is_ready and (path.name, damage) == ("identity.json", cut_last_byte)):
+            for disk, own in targets:
+                self.put_back(disk, own)
         with self.started() as is_ready:
             assert is_ready, f"putting it back did not help: {self.server.tail()}"
             self.assert_serves_everything()

@@ -22,7 +22,8 @@ def on_disk(directories: Iterable[pathlib.Path], wanted: dict[str, bytes]) -> se
             for name in (it for it in names if "reserve" not in it):
                 with contextlib.suppress(FileNotFoundError):
                     contents = pathlib.Path(parent, name).read_bytes()
-                    found |= {it for it, value in wanted.items() if value[20:52] in contents}
+                    # The header of a log block can interrupt one of the two samples.
+                    found |= {it for it, at in wanted.items() if at[20:52] in contents or at[420:452] in contents}
     return found
 
 
