@@ -14,6 +14,11 @@ from membership import kill_and_wait
 HASTY = '[limits]\nrequest_deadline = "3s"\n[store]\nread_grace = "6s"\n[packing]\nrepack_after = "6s"\n'
 
 
+def samples(value: bytes) -> list[bytes]:
+    """Returns parts of a value. The header of a log block can interrupt one, so a long value has two."""
+    return [value[20:52], *([value[420:452]] if len(value) >= 452 else [])]
+
+
 def on_disk(directories: Iterable[pathlib.Path], wanted: dict[str, bytes]) -> set[str]:
     """Returns the names of the values that any file holds. Random bytes are not compressed."""
     found = set()
@@ -22,8 +27,7 @@ def on_disk(directories: Iterable[pathlib.Path], wanted: dict[str, bytes]) -> se
             for name in (it for it in names if "reserve" not in it):
                 with contextlib.suppress(FileNotFoundError):
                     contents = pathlib.Path(parent, name).read_bytes()
-                    # The header of a log block can interrupt one of the two samples.
-                    found |= {it for it, at in wanted.items() if at[20:52] in contents or at[420:452] in contents}
+                    found |= {it for it, value in wanted.items() if any(at in contents for at in samples(value))}
     return found
 
 
