@@ -528,7 +528,7 @@ def test_an_acceptance_opens_the_port_although_a_scan_hangs(new_takeover: Any) -
     assert attempt(s3_client(it.server.s3_url, ("bob", "bob-secret")).list_buckets) == {"Error": 403}
 
 
-def test_an_acceptance_waits_for_a_slow_drive_and_admits_no_other(new_takeover: Any) -> None:
+def test_a_running_acceptance_admits_no_other(new_takeover: Any) -> None:
     it = new_takeover("2025", 1)
     with it.minio:
         it.minio.mc("mc mb store/photos; mc admin user add store bob bob-secret")
