@@ -127,14 +127,27 @@ class Store:
             shutil.copy2(source, disk / path)
 
     @contextlib.contextmanager
-    def started(self, *flags: str) -> Iterator[bool]:
-        """Starts the store, and yields whether it became ready instead of exiting."""
+    def started(self, *flags: str, may_refuse: bool = False) -> Iterator[bool]:
+        """Starts the store, and yields whether it became ready instead of exiting.
+
+        A server keeps running while any disk can start. With `may_refuse`, it may also stay unready.
+        """
         server = self.server
+
+        def has_lost_quorum() -> bool:
+            with contextlib.suppress(OSError):
+                return may_refuse and 2 * server.states().count("failed") > len(server.disks)
+            return False
+
         (server.directory / "log").unlink()
         server.launch(*flags)
         try:
-            until(lambda: not server.alive() or server.responds("/health/ready"), PATIENCE_SECONDS, server.tail)
-            yield server.alive()
+            until(
+                lambda: not server.alive() or server.responds("/health/ready") or has_lost_quorum(),
+                PATIENCE_SECONDS,
+                server.tail,
+            )
+            yield server.alive() and server.responds("/health/ready")
         finally:
             server.kill()
 
@@ -155,7 +168,7 @@ class Store:
         targets = [(disk, self.counterpart(disk, path)) for disk in disks]
         for disk, own in targets:
             damage(disk / own)
-        with self.started() as is_ready:
+        with self.started(may_refuse=len(disks) > 1) as is_ready:
             if is_ready:
                 self.assert_serves_everything()
             else:
@@ -203,6 +216,21 @@ def test_a_sole_node_with_each_kind_of_file_damaged(node: Store) -> None:
 
 def test_a_server_with_files_damaged_on_all_disks(server: Store) -> None:
     server.check(server.server.disks, server.sample(r"\.log$|^segments$|server\.json$"))
+
+
+def test_a_server_that_starts_without_most_of_its_disks_is_unready(server: Store) -> None:
+    server.reset()
+    for disk in server.server.disks[1:]:
+        remove(disk / "meta/CURRENT")
+
+    with server.started(may_refuse=True):
+        server.server.wait_state(server.server.disks[0], "unready")
+        until(lambda: "too few for a quorum" in str(server.server.report()), PATIENCE_SECONDS, server.server.tail)
+        assert not server.server.responds("/health/ready")
+        for disk in server.server.disks[1:]:
+            server.put_back(disk, pathlib.Path("meta/CURRENT"))
+        server.server.wait_ready()
+        server.assert_serves_everything()
 
 
 def test_a_server_restores_the_segments_of_one_disk(server: Store) -> None:

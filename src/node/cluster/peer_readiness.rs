@@ -9,7 +9,8 @@
 //!
 //! The failure of one node never makes a running node unready. If all peers are configured as IP
 //! addresses, no rule applies until the node has seen its quorums, so that a script can start such
-//! nodes one after another and wait for each.
+//! nodes one after another and wait for each. The disks of a sole server start together, and have no
+//! such exemption.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -38,6 +39,7 @@ pub(crate) struct Visibility {
     partitions: usize,
     /// Number of partitions for which a majority of the replicas is up.
     with_quorum: usize,
+    is_sole_server: bool,
 }
 
 impl Visibility {
@@ -56,7 +58,8 @@ impl Visibility {
             0 => partitions,
             _ => layout.all_partitions().filter(has_quorum).count(),
         };
-        Self { members: layout.members().len(), missing, partitions, with_quorum }
+        let (members, is_sole_server) = (layout.members().len(), layout.is_sole_server());
+        Self { members, missing, partitions, with_quorum, is_sole_server }
     }
 
     /// Returns whether the node has a layout and sees all of its members.
@@ -114,18 +117,21 @@ impl PeerReadiness {
         has_sloppy_bucket: impl FnOnce() -> bool,
     ) -> Option<String> {
         let State { visibility, connected } = *self.state.lock();
-        let Visibility { members, missing, with_quorum, .. } = visibility;
+        let Visibility { members, missing, with_quorum, is_sole_server, .. } = visibility;
         let is_starting = connected.is_none() && now.since(self.started) < STARTUP_MAX;
         let is_isolated = missing > 1 && with_quorum == 0 && !has_sloppy_bucket();
         let is_unready = match self.uses_names {
             true => is_starting || is_isolated,
-            false => connected.is_some() && is_isolated,
+            false => (connected.is_some() || is_sole_server) && is_isolated,
         };
+        let remedy = match is_sole_server {
+            true => "see 'quorate disk list'",
+            false => "it continues to resolve and dial cluster.peers",
+        };
+        let found = members - missing;
         is_unready.then(|| {
             format!(
-                "this node has found only {} of {members} members, too few for a quorum; it \
-                 continues to resolve and dial cluster.peers",
-                members - missing
+                "this node has found only {found} of {members} members, too few for a quorum; {remedy}"
             )
         })
     }
@@ -146,7 +152,8 @@ mod tests {
     }
 
     fn see(node: &PeerReadiness, members: usize, missing: usize, with_quorum: usize) {
-        node.observe(Visibility { members, missing, partitions: 8, with_quorum }, at(1));
+        let seen = Visibility { members, missing, partitions: 8, with_quorum, ..<_>::default() };
+        node.observe(seen, at(1));
     }
 
     #[test]
@@ -171,6 +178,17 @@ mod tests {
 
             assert_eq!(node.unready_reason(at(2), || false), None);
         }
+    }
+
+    #[test]
+    fn a_sole_server_that_starts_without_most_disks_is_unready() {
+        let node = PeerReadiness::new(&[], at(0));
+        let seen = Visibility { members: 4, partitions: 8, is_sole_server: true, ..<_>::default() };
+
+        node.observe(Visibility { missing: 3, ..seen }, at(1));
+        assert!(node.unready_reason(at(600), || false).is_some());
+        node.observe(Visibility { missing: 2, with_quorum: 4, ..seen }, at(601));
+        assert_eq!(node.unready_reason(at(601), || false), None);
     }
 
     #[test]
