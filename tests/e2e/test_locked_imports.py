@@ -118,6 +118,26 @@ def test_locks_that_the_headers_omit_are_kept(cluster: Cluster, new_cluster: Any
     assert locks(m.new, m) == LOCKS
 
 
+class WithOtherCodes(WithoutLockHeaders):
+    """Has its own error code for an object without a lock."""
+
+    def respond(self, request: Request) -> Response:
+        status, headers, body = super().respond(request)
+        return status, headers, body.replace(b"NoSuchObjectLockConfiguration", b"NoSuchRetentionOrHoldOnObject")
+
+
+@pytest.mark.lengthy
+def test_an_unknown_answer_about_a_lock_needs_consent(cluster: Cluster, new_cluster: Any) -> None:
+    account = Account(new_cluster(1).nodes[0])
+    with contextlib.closing(WithOtherCodes(account.node.s3_port, account.key)) as service:
+        m = locked_origin(cluster, service.url, account.key)
+        key = account.user("reader", allow(["s3:ListBucket", "s3:GetObject*"]))
+        m.node.cli("target", "set", m.name, "--access-key-id", key[0], f"--secret-access-key={key[1]}")
+        m.old.put_object(**m.at("a", Body=b"a"))
+
+        assert "may not read object locks" in m.command(m.name, "--from", m.name, code=1)
+
+
 def test_an_object_is_not_copied_if_its_lock_is_withheld(cluster: Cluster, new_cluster: Any) -> None:
     account = Account(new_cluster(1).nodes[0])
     m = locked_origin(cluster, account.node.endpoint, account.key)

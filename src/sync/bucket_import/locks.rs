@@ -92,7 +92,10 @@ impl RemoteOrigin {
                     return Err(ImportError::Invalid(reason));
                 }
                 Err(error) if is_absent(&error) => {
-                    is_lockable |= error.code() == "NoSuchObjectLockConfiguration";
+                    // The codes for an object without a lock differ between stores.
+                    let lacks_feature = matches!(error.status(), Some(405 | 501))
+                        || error.code() == "InvalidRequest";
+                    is_lockable |= !lacks_feature;
                 }
                 Err(error) => return Err(error.into()),
             }
