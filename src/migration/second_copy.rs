@@ -13,7 +13,9 @@ use quorate_sync::bucket_import::ImportError;
 use quorate_sync::bucket_import::migration::{LossKind, Migration, Stage};
 
 use super::bucket_plan::BucketPlan;
-use super::changed_settings::{BUCKET_SUBJECT, CONFIG_SUBJECT, begin_copy, identity_of};
+use super::changed_settings::{
+    BUCKET_SUBJECT, CONFIG_SUBJECT, begin_copy, identity_of, was_copied,
+};
 use super::inventory::Inventory;
 use super::start::{Migrator, identity_error, owner_of};
 
@@ -27,8 +29,7 @@ impl Migrator<'_> {
         subjects: &[String],
     ) -> Result<(), ImportError> {
         let registry = self.registry();
-        let known: Vec<_> =
-            subjects.iter().filter(|it| migration.fingerprints.get(*it).is_some()).collect();
+        let known: Vec<_> = subjects.iter().filter(|it| was_copied(migration, it)).collect();
         self.importer.edit_migration(Stage::Running, &|it| begin_copy(it, &known)).await?;
         for name in &migration.buckets {
             let is_changed = subjects.contains(&format!("{BUCKET_SUBJECT} '{name}'"));
@@ -71,9 +72,12 @@ impl Migrator<'_> {
     ) -> Result<(), ImportError> {
         let owner = &owner_of(self.registry(), None)?.owner;
         let account = self.registry().account(owner).map_err(identity_error)?;
-        let known = subjects.iter().filter(|it| migration.fingerprints.get(*it).is_some());
+        let known = subjects.iter().filter(|it| was_copied(migration, it));
         let mut outdated: Vec<_> = known.filter_map(|it| identity_of(it)).collect();
-        plan.select(&Vec::from_iter(subjects.iter().filter_map(|it| identity_of(it))), &account);
+        let mut selected = Vec::from_iter(subjects.iter().filter_map(|it| identity_of(it)));
+        plan.select(&selected, &account);
+        selected.retain(|it| !outdated.contains(it));
+        plan.report_orphans(&selected, &account);
         plan.skip_namesakes(&account, &outdated);
         self.check_identities(plan, owner, &outdated).await?;
         // The holders of a policy that can no longer be kept must not get a built-in one in its place.
@@ -88,7 +92,6 @@ impl Migrator<'_> {
                 IdentityKind::Role => None,
             }));
         }
-        // A namesake of a new identity belongs to this cluster, so a repetition must not replace it.
         let is_stored = |(kind, name): (ImportedKind, String)| {
             plan.skipped.iter().all(|it| (it.kind, &it.name) != (kind, &name))
         };

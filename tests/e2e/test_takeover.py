@@ -30,6 +30,8 @@ pytestmark = [pytest.mark.lengthy, pytest.mark.needs("minio", "mc")]
 EVERY_RELEASE = [pytest.param(it, marks=pytest.mark.needs(f"minio_{it}")) for it in ("2023", "2024")] + ["2025"]
 # With this limit, only the reads of clients copy keys.
 HELD_BACK = ("--take-over", "--take-over-bandwidth", "1")
+# The time for which a start waits for the settings on MinIO's drives.
+SETTINGS_TIMEOUT_SECONDS = 60
 
 
 class Takeover:
@@ -526,6 +528,36 @@ def test_an_acceptance_opens_the_port_although_a_scan_hangs(new_takeover: Any) -
             waiting.kill()
 
     assert attempt(s3_client(it.server.s3_url, ("bob", "bob-secret")).list_buckets) == {"Error": 403}
+
+
+@pytest.mark.lengthy
+def test_a_hung_drive_opens_the_port_only_if_no_change_is_known(new_takeover: Any) -> None:
+    it = new_takeover("2025", 1)
+    with it.minio:
+        it.minio.mc("mc mb store/photos; mc admin user add store bob bob-secret")
+    it.server.start("--take-over")
+    assert it.migrate("status", "--wait")["state"] == "ready" and it.server.stop() == 0
+    settings = it.drives[0] / ".minio.sys/buckets/photos/.metadata.bin/xl.meta"
+
+    def start_with_hung_drive() -> None:
+        settings.rename(it.minio.home / "saved")
+        os.mkfifo(settings)
+        it.server.launch("--take-over")
+
+    start_with_hung_drive()
+    until(lambda: it.server.responds("/health/ready"), SETTINGS_TIMEOUT_SECONDS + PATIENCE_SECONDS, it.server.tail)
+    (it.minio.home / "saved").rename(settings)
+    it.server.kill()
+    with it.minio:
+        it.minio.mc("mc admin user rm store bob")
+    it.server.launch("--take-over")
+    until(lambda: "'bob'" in it.server.cli("migrate", "status", check=False).stdout, PATIENCE_SECONDS, it.server.tail)
+    it.server.kill()
+
+    start_with_hung_drive()
+    time.sleep(SETTINGS_TIMEOUT_SECONDS + 10)
+
+    assert attempt(s3_client(it.server.s3_url, ("bob", "bob-secret")).list_buckets) == {"Error": 503}
 
 
 def test_a_running_acceptance_admits_no_other(new_takeover: Any) -> None:

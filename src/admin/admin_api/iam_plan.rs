@@ -123,6 +123,35 @@ impl IamPlan {
         self.skip(rejected.collect());
     }
 
+    /// Lists those of the `new` entities that the source no longer has, but `account` has. Each is either left
+    /// from an interrupted import or the cluster's own, so only an operator can decide about it.
+    pub fn report_orphans(&mut self, new: &[(ImportedKind, String)], account: &Account) {
+        let IamImportRequest { policies, groups, users, access_keys, .. } = &self.request;
+        for (kind, name) in new {
+            let is_orphan = match kind {
+                ImportedKind::Policy => {
+                    policies.iter().all(|it| it.name != *name)
+                        && account.policy_by_name(name).is_ok_and(|it| !it.is_builtin)
+                }
+                ImportedKind::Group => {
+                    groups.iter().all(|it| it.name != *name)
+                        && account.identity(IdentityKind::Group, name).is_ok()
+                }
+                ImportedKind::User => {
+                    users.iter().all(|it| it.name != *name)
+                        && account.identity(IdentityKind::User, name).is_ok()
+                }
+                ImportedKind::AccessKey => {
+                    access_keys.iter().all(|it| it.access_key_id != *name)
+                        && account.key(name).is_ok()
+                }
+            };
+            let reason = "the cluster has one with this name, which may be an outdated copy; \
+                          delete it unless you created it";
+            self.skipped.extend(is_orphan.then(|| entity(*kind, name, reason.to_owned())));
+        }
+    }
+
     /// Removes the entities that are not `selected`, except for the disabled root keys, and the defaults that
     /// `account` lacks.
     pub fn select(&mut self, selected: &[(ImportedKind, String)], account: &Account) {
