@@ -13,11 +13,6 @@ use quorate_registry::BucketRecord;
 use quorate_registry::settings::KvMode;
 use quorate_values::{KvItem, Values};
 
-pub(super) struct EntryLine {
-    pub(super) text: Bytes,
-    pub(super) has_values: bool,
-}
-
 fn exported(item: &KvItem) -> Json {
     json!({
         "value": STANDARD.encode(&item.read.value),
@@ -27,20 +22,18 @@ fn exported(item: &KvItem) -> Json {
     })
 }
 
-impl EntryLine {
-    #[boxed]
-    pub(super) async fn read(
-        catalog: &Catalog,
-        bucket: &BucketRecord,
-        key: &Key,
-    ) -> Result<Self, CatalogError> {
-        let level = match bucket.settings.kv {
-            KvMode::Siblings => Level::Strict,
-            KvMode::Strong => Level::Strong,
-        };
-        let state = Box::pin(catalog.kv().read(bucket, key, level)).await?;
-        let values: Vec<Json> = state.items.iter().map(exported).collect();
-        let text = format!("{}\n", json!({ "key": key.as_str(), "values": values }));
-        Ok(Self { text: text.into(), has_values: !values.is_empty() })
-    }
+/// Returns the line with the current values of `key`.
+#[boxed]
+pub(super) async fn read_line(
+    catalog: &Catalog,
+    bucket: &BucketRecord,
+    key: &Key,
+) -> Result<Bytes, CatalogError> {
+    let level = match bucket.settings.kv {
+        KvMode::Siblings => Level::Strict,
+        KvMode::Strong => Level::Strong,
+    };
+    let state = Box::pin(catalog.kv().read(bucket, key, level)).await?;
+    let values: Vec<Json> = state.items.iter().map(exported).collect();
+    Ok(format!("{}\n", json!({ "key": key.as_str(), "values": values })).into())
 }

@@ -10,7 +10,7 @@ use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 
 use quorate_base::env::Monotonic;
-use quorate_base::types::{Key, SortedMap};
+use quorate_base::types::SortedMap;
 use quorate_catalog::{Catalog, DeliveryRequest, ObjectRecord, ReplicationStatus};
 use quorate_delivery::{Delivery, DeliveryError, DigestScope};
 use quorate_macros::boxed;
@@ -27,7 +27,7 @@ use super::exact::{
     probe_entries, send_change, send_entry,
 };
 use super::incarnation::record_incarnation;
-use super::plain::{Experience, OpenUploads, PlainDelivery, PlainError, archive_entry, existing};
+use super::plain::{Experience, OpenUploads, PlainDelivery, PlainError, existing};
 use super::plain_copies::PlainCopies;
 use super::rejections::Rejections;
 use super::reports::ReplicationMode;
@@ -89,9 +89,8 @@ impl Replicator {
         let destination = self.destination(bucket, &subscription.target)?;
         let now = self.catalog.coordinator().context().clock.monotonic();
         let support = *destination.support.lock();
-        if destination.client.is_archive()
-            || matches!(support, Support::PlainUntil(time) if now < time)
-        {
+        let allows_plain = destination.target.connection.role.is_none();
+        if allows_plain && matches!(support, Support::PlainUntil(time) if now < time) {
             return Ok((destination, ReplicationMode::Plain));
         }
         let probed = destination.peer.probe(&self.catalog).boxed().await;
@@ -121,9 +120,9 @@ impl Replicator {
         }
         if !is_exact {
             // Plain copies would bypass the selection of a restore, and no restore would read them.
-            return match destination.target.connection.role {
-                Some(_) => Err("the destination does not accept exact replicas".to_owned()),
-                None => Ok((destination, ReplicationMode::Plain)),
+            return match allows_plain {
+                true => Ok((destination, ReplicationMode::Plain)),
+                false => Err("the destination does not accept exact replicas".to_owned()),
             };
         }
         let copies = PlainCopies { registry: self.catalog.registry(), bucket, subscription };
@@ -240,14 +239,6 @@ impl Delivery for Replicator {
             ReplicationMode::Exact => {
                 send_covered(coverage, &destination.peer, request).boxed().await?
             }
-            ReplicationMode::Plain if destination.client.is_archive() => {
-                return match archive_entry(catalog, &destination.client, request).await {
-                    Err(error) => {
-                        self.record_failure(bucket, subscription, request.key, error.into()).await
-                    }
-                    Ok(()) => Ok(()),
-                };
-            }
             ReplicationMode::Plain => SentEntry::LeftOut(EntryObstacle::PlainTarget),
         };
         let SentEntry::LeftOut(obstacle) = sent else { return Ok(()) };
@@ -263,30 +254,19 @@ impl Delivery for Replicator {
     }
 
     async fn deliver(&self, request: DeliveryRequest<'_>) -> Result<(), DeliveryError> {
-        let Err(error) = self.send(request).boxed().await else { return Ok(()) };
-        self.record_failure(request.bucket, request.subscription, request.key, error).await
+        let result = self.send(request).boxed().await;
+        if let Err(DeliveryError::Permanent(reason)) = &result {
+            let rejections =
+                Rejections::of(self.catalog.registry(), request.bucket, request.subscription);
+            rejections.record(request.key.as_str(), reason).await.map_err(|error| {
+                DeliveryError::Retry(format!("cannot record that it is left out: {error}"))
+            })?;
+        }
+        result
     }
 }
 
 impl Replicator {
-    /// Returns `error`, after making it durable if it is permanent.
-    #[boxed]
-    async fn record_failure(
-        &self,
-        bucket: &BucketRecord,
-        subscription: &Subscription,
-        key: &Key,
-        error: DeliveryError,
-    ) -> Result<(), DeliveryError> {
-        if let DeliveryError::Permanent(reason) = &error {
-            let rejections = Rejections::of(self.catalog.registry(), bucket, subscription);
-            rejections.record(key.as_str(), reason).await.map_err(|error| {
-                DeliveryError::Retry(format!("cannot record that it is left out: {error}"))
-            })?;
-        }
-        Err(error)
-    }
-
     async fn send(&self, request: DeliveryRequest<'_>) -> Result<(), DeliveryError> {
         if !self.is_admitted(request).await? {
             return Ok(());
@@ -323,9 +303,6 @@ impl Replicator {
             }
         }
         sent?;
-        if client.is_archive() {
-            return Ok(());
-        }
         let DeliveryRequest { bucket, subscription, key, .. } = request;
         let copies = PlainCopies { registry: catalog.registry(), bucket, subscription };
         let recorded = copies.record(key.as_str()).boxed().await;

@@ -117,8 +117,7 @@ impl Replicator {
         };
         let backlog = backlogs.backlogs.iter().find(is_own);
         let rules = subscription.replication_rules().iter().filter(|it| it.enabled).count() as u64;
-        let entry_mode = mode.filter(|_| !plain.as_ref().is_some_and(S3Client::is_archive));
-        let left_out = describe_left_out(entries, entry_mode).filter(|_| has_entries == Some(true));
+        let left_out = describe_left_out(entries, mode).filter(|_| has_entries == Some(true));
         let rejections = describe_rejections(self.catalog.registry(), bucket, subscription);
         let differences = KnownDifferences { catalog: &self.catalog, bucket, subscription };
         let oldest = backlog.and_then(|backlog| backlog.oldest);

@@ -259,11 +259,6 @@ impl Replicator {
             let damaged = destination.peer.damaged_versions().unwrap_or(0);
             let compared = plain::compare(catalog, client, (bucket, subscription), damaged, result);
             compared.boxed().await.map_err(|error| error.to_string())?;
-            if client.is_archive() {
-                let entries =
-                    plain::EntryComparison { catalog, archive: client, bucket, subscription };
-                return entries.run(result).await.map_err(|error| error.to_string());
-            }
             return match catalog.kv().has_entries_for(bucket, subscription).await {
                 Ok(false) => Ok(()),
                 Ok(true) => Err(result.leave_out_entries(exact::EntryObstacle::PlainTarget)),

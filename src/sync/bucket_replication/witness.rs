@@ -36,10 +36,6 @@ impl<'a> KnownDifferences<'a> {
     /// Records a replacement if the destination lacks a write that it has acknowledged.
     #[boxed('a)]
     pub(super) async fn check_witnesses(self, client: &S3Client) -> Result<(), PlainError> {
-        // No probe has shown that an archive responds.
-        if client.is_archive() {
-            client.head_bucket().await?;
-        }
         let prefix = Bytes::copy_from_slice(common_prefix(self.subscription).as_bytes());
         let request = ListObjects { prefix, delimiter: None, after: Bytes::new(), max: CANDIDATES };
         let (page, mut found) = (self.catalog.list_objects(self.bucket, &request).await?, 0);

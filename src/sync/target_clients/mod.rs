@@ -3,6 +3,8 @@
 //! # Invariants
 //! 1. A target that has a proxy is never contacted directly.
 //! 2. No error contains the contents of a credentials file or a token file.
+//! 3. An archive that version 0.4.0 still wrote has no client, so its changes stay pending for a
+//!    rollback.
 
 mod credentials_file;
 mod refresh;
@@ -29,6 +31,11 @@ pub(crate) enum ClientError {
     NotS3(String),
     #[error("this node's HTTP client does not support proxies")]
     ProxyUnsupported,
+    #[error(
+        "the archive of version 0.4.0 receives no more changes; the backup continues in the new \
+         archive when the upgrade is finalized"
+    )]
+    RetiredArchive,
     #[error(transparent)]
     Ca(#[from] InvalidCa),
 }
@@ -51,6 +58,9 @@ pub(crate) fn s3_client(
     connector: &Arc<dyn Connector>,
     clock: &Arc<dyn Clock>,
 ) -> Result<S3Client, ClientError> {
+    if target.connection.role == Some(TargetRole::Archive) {
+        return Err(ClientError::RetiredArchive);
+    }
     let endpoint = target.url.expose().parse().ok().as_ref().and_then(Endpoint::of);
     let (Some(remote), Some(endpoint)) = (&target.s3, endpoint) else {
         return Err(ClientError::NotS3(target.name.clone()));
@@ -73,7 +83,6 @@ pub(crate) fn s3_client(
     let client =
         S3Client::signed_by(outbound, Arc::clone(clock), endpoint, &remote.bucket, signers);
     Ok(match target.connection.role {
-        Some(TargetRole::Archive) => client.archived(ArchiveArea::Objects, None),
         Some(TargetRole::PastArchive(time)) => client.archived(ArchiveArea::Objects, Some(time)),
         _ => client,
     })

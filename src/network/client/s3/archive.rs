@@ -1,5 +1,6 @@
-//! The view of an *archive*, which is a versioned bucket that holds the backup of another bucket as
-//! ordinary objects. Each state of a key is a new version, so the archive's own dates are its history.
+//! The view of an *archive*, which is a versioned bucket in which version 0.4.0 stored the backup of
+//! another bucket as ordinary objects. Each state of a key is a new version, so the archive's own dates
+//! are its history.
 //!
 //! A client with this view takes and returns the original keys. With a time, it reads and lists the
 //! versions that were current then, so an import can restore that state.
@@ -22,7 +23,7 @@ pub const ORIGIN_METADATA_PREFIX: &str = "x-amz-meta-quorate-source-";
 /// The metadata with the KMS key ID of an archived object. A past version keeps it for the import.
 pub const KMS_KEY_METADATA: &str = "x-amz-meta-quorate-source-kms-key";
 /// The metadata with its website redirect, which MinIO would drop.
-pub const REDIRECT_METADATA: &str = "x-amz-meta-quorate-source-redirect";
+const REDIRECT_METADATA: &str = "x-amz-meta-quorate-source-redirect";
 
 /// The number of version IDs that a view remembers, because a copy sends several requests for a key.
 const KNOWN_MAX: usize = 2_048;
@@ -177,13 +178,6 @@ impl S3Client {
     ) -> Result<ObjectPage, RemoteError> {
         let prefix = view.prefix(query.prefix);
         let start = query.start_after.filter(|it| !it.is_empty()).map(|it| view.name(it));
-        if view.time.is_none() {
-            let (start_after, delimiter) = (start.as_deref(), None);
-            let query = ListQuery { prefix: &prefix, delimiter, start_after, ..query };
-            let mut page = self.list_current(query).await?;
-            page.objects.retain_mut(|it| view.reveal(&mut it.key));
-            return Ok(page);
-        }
         let mut position = query.continuation.and_then(Position::parse).unwrap_or_else(|| {
             Position { after: start.map(|name| (name, String::new())), ..Position::default() }
         });

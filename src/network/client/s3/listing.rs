@@ -110,10 +110,7 @@ impl S3Client {
         }
     }
 
-    pub(super) async fn list_current(
-        &self,
-        query: ListQuery<'_>,
-    ) -> Result<ObjectPage, RemoteError> {
+    async fn list_current(&self, query: ListQuery<'_>) -> Result<ObjectPage, RemoteError> {
         let request = S3Request::bucket(Method::GET)
             .query("list-type", "2")
             .query("encoding-type", "url")

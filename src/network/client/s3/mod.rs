@@ -39,7 +39,7 @@ use super::outbound::{Outbound, OutboundBody, StallTimeout, empty_body, full_bod
 use super::{Credentials, Endpoint, Signer, TransportError, target};
 
 use archive::ArchiveView;
-pub use archive::{ArchiveArea, KMS_KEY_METADATA, ORIGIN_METADATA_PREFIX, REDIRECT_METADATA};
+pub use archive::{ArchiveArea, KMS_KEY_METADATA, ORIGIN_METADATA_PREFIX};
 pub use error::RemoteError;
 pub use listing::{
     BackedUpVersion, HistoryPage, ListQuery, ObjectPage, RemoteObject, RemoteVersion, VersionPage,

@@ -23,7 +23,7 @@ use quorate_registry::backup::{COPY_PREFIX, INVENTORY_BUCKET};
 use quorate_registry::{BucketRecord, Registry};
 
 use crate::bucket_replication::SavedBody;
-use crate::bucket_replication::entry_line::EntryLine;
+use crate::bucket_replication::entry_line::read_line;
 
 /// The bucket tag whose value is the name of the bucket that receives the history.
 pub const ENTRY_HISTORY_TAG: &str = "quorate:entry-history";
@@ -71,7 +71,7 @@ pub(super) async fn save(
     key: &Key,
 ) -> Result<(), ReplicaError> {
     let Some(history) = history_of(catalog, bucket)? else { return Ok(()) };
-    let line = EntryLine::read(catalog, bucket, key).await?.text;
+    let line = read_line(catalog, bucket, key).await?;
 
     // A time from before the read could precede the object of a concurrent change that the read saw.
     let context = catalog.coordinator().context();

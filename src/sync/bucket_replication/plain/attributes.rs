@@ -69,9 +69,6 @@ impl PlainDelivery<'_> {
         head: &RemoteHead,
         version: Option<&str>,
     ) -> Result<(), PlainError> {
-        if self.client.is_archive() {
-            return self.check_headers(record, head);
-        }
         // A destination without tags must still receive the locks, and the reverse.
         let tagged = self.send_tags(record, head, version).boxed().await;
         if tagged.as_ref().is_err_and(|error| !error.is_permanent()) {
@@ -146,7 +143,7 @@ impl PlainDelivery<'_> {
     }
 
     /// Returns the subresources and documents that give `head` the locks of `record`.
-    pub(super) fn lock_changes(
+    fn lock_changes(
         &self,
         record: &ObjectRecord,
         head: &RemoteHead,

@@ -24,7 +24,6 @@ use quorate_network::client::s3::{ListQuery, RemoteError, RemoteObject, S3Client
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{ReplicationRule, Subscription, Tags};
 
-use super::archive::is_archived_as;
 use super::attributes::has_tags_of;
 use super::evidence::{confirm_absence, is_denied, is_unsupported, lacks_data};
 use super::headers::{digest, is_replica_of};
@@ -192,9 +191,9 @@ impl Comparer<'_> {
                 Finding::Pending => result.pending += 1,
                 Finding::Retained => result.retained += 1,
                 Finding::Differs(kind) => {
-                    if result.repair && (kind != ReplicaMismatch::Extra || self.client.is_archive())
-                    {
-                        repairs.push(self.repair(key, kind).boxed());
+                    if result.repair && kind != ReplicaMismatch::Extra {
+                        let (bucket, id) = (self.bucket, self.subscription.id);
+                        repairs.push(self.catalog.queue_existing(bucket, key, id, &[None]).boxed());
                     }
                     let key = key.as_str().to_owned();
                     result.add(ReplicaDifference { key, version_id: None, kind });
@@ -203,15 +202,6 @@ impl Comparer<'_> {
         }
         result.queued += try_join_all(repairs).await?.len() as u64;
         Ok(())
-    }
-
-    /// Queues the current state of a key. An archive's extra object is hidden first, because a restore
-    /// would bring it back.
-    async fn repair(&self, key: &Key, kind: ReplicaMismatch) -> Result<(), PlainError> {
-        if kind == ReplicaMismatch::Extra {
-            self.client.delete_object(key.as_str(), None).await?;
-        }
-        Ok(self.catalog.queue_existing(self.bucket, key, self.subscription.id, &[None]).await?)
     }
 
     async fn examine(&self, key: &Key) -> Result<Finding, PlainError> {
@@ -228,10 +218,7 @@ impl Comparer<'_> {
                 };
             }
             (None, None) => return Ok(Finding::Equal),
-            (Some(ours), Some(theirs))
-                if is_replica_of(theirs, ours)
-                    || (self.client.is_archive() && is_archived_as(theirs, ours)) =>
-            {
+            (Some(ours), Some(theirs)) if is_replica_of(theirs, ours) => {
                 if self.has_same_tags(ours).boxed().await?
                     && !self.has_failed(key).await?
                     && !(self.damaged > 0 && lacks_data(self.client, key.as_str()).await)

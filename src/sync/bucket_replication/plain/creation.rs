@@ -13,7 +13,6 @@ use quorate_network::client::TransportError;
 use quorate_network::client::s3::RemoteError;
 use quorate_registry::settings::ReplicationRule;
 
-use super::archive::archive_metadata;
 use super::attributes::{HEADERS_CHANGED, TAGS_LEFT_OUT};
 use super::evidence::{confirm_absence, confirmed_head, is_denied, is_unsupported};
 use super::{PlainDelivery, PlainError, Remote, headers};
@@ -47,11 +46,6 @@ impl PlainDelivery<'_> {
         let term = headers::term_of(bucket);
         let mut headers = headers::of_object(&reader.head, rule, change.sequencer, term.as_deref());
         headers.extend(self.lock_headers(&reader.head).boxed().await?);
-        for (name, value) in
-            archive_metadata(&reader.head).into_iter().filter(|_| self.client.is_archive())
-        {
-            value.iter().for_each(|value| headers::set(&mut headers, name, value));
-        }
         let may_be_rewritten = self.client.is_proxied() && headers.contains_key("cache-control");
         let mut result = self.require_encryption(&reader.head, &headers).boxed().await;
         if result.is_ok() {

@@ -17,7 +17,7 @@ use super::keys::is_irregular_key;
 const METADATA_PREFIX: &str = "x-amz-meta-";
 const VERSION: &str = "x-amz-meta-quorate-source-version";
 const SEQUENCER: &str = "x-amz-meta-quorate-source-sequencer";
-pub(super) const DIGEST: &str = "x-amz-meta-quorate-source-digest";
+const DIGEST: &str = "x-amz-meta-quorate-source-digest";
 const KEY: &str = "x-amz-meta-quorate-source-key";
 const TERM: &str = "x-amz-meta-quorate-source-term";
 
@@ -89,7 +89,7 @@ fn stored(record: &ObjectRecord) -> HeaderMap {
 }
 
 /// Returns whether the remote object has the data and the headers of `record`, whatever its origin.
-pub(super) fn has_content_of(head: &RemoteHead, record: &ObjectRecord) -> bool {
+fn has_content_of(head: &RemoteHead, record: &ObjectRecord) -> bool {
     let is_user_metadata = |name: &&HeaderName| {
         name.as_str().starts_with(METADATA_PREFIX) && !name.as_str().starts_with(ORIGIN_PREFIX)
     };

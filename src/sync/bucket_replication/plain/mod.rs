@@ -16,8 +16,6 @@
 //!   the difference.
 //! - *The version no longer exists at the source.* Only the current state of the key is sent.
 
-mod archive;
-mod archived_entries;
 mod attributes;
 mod comparison;
 mod concurrent;
@@ -45,7 +43,6 @@ use quorate_registry::settings::{EventKind, ReplicationRule, Tags};
 
 use super::exact::SiteKnowledge;
 
-pub(super) use archived_entries::{EntryComparison, archive_entry};
 pub(super) use comparison::compare;
 pub(super) use evidence::is_invalid_request;
 pub(crate) use evidence::is_unsupported as lacks_tagging;
@@ -198,9 +195,6 @@ pub(super) struct PlainDelivery<'a> {
 impl PlainDelivery<'_> {
     /// Applies the change at the destination.
     pub(super) async fn run(&self) -> Result<(), PlainError> {
-        if self.client.is_archive() {
-            return self.run_rounds().await;
-        }
         if self.request.withdrawn_version().is_some() {
             return self.hide_withdrawn().boxed().await;
         }
@@ -265,7 +259,6 @@ impl PlainDelivery<'_> {
             return self.check_relayed(current).boxed().await;
         }
         let is_current = |it: &ObjectReader| it.head.version == version;
-        let version = version.filter(|_| !self.archives_only_current());
         let Some(version) = version.filter(|_| !current.as_ref().is_some_and(is_current)) else {
             return self.send_current(current).boxed().await;
         };
@@ -323,11 +316,7 @@ impl PlainDelivery<'_> {
                     return Ok(());
                 }
                 let modified = reader.head.modified;
-                let kept = match self.client.is_archive() {
-                    true => self.archived_replica(&remote, &reader.head).boxed().await?,
-                    false => remote.head().filter(|head| self.keeps(head, &reader.head)),
-                };
-                match kept {
+                match remote.head().filter(|head| self.keeps(head, &reader.head)) {
                     Some(head) if !self.repairs_lost_data().await => {
                         return self.send_attributes(&reader.head, head, None).await;
                     }
@@ -407,9 +396,7 @@ impl PlainDelivery<'_> {
         let kind = change.summary.kind;
         // Expiry waits for a pending creation, but only at its own site.
         let holds_expiry = kind.is_creation() && bucket.settings.placement.is_none();
-        // An archive keeps a hidden object for its retention anyway.
-        let is_harmless = self.client.is_archive();
-        if change.summary.version.is_none() || kind.is_deletion() || holds_expiry || is_harmless {
+        if change.summary.version.is_none() || kind.is_deletion() || holds_expiry {
             return Ok(false);
         }
         if self.has_expiration_rule()
