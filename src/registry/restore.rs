@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use quorate_base::types::SortSmall;
 use quorate_macros::boxed;
 
+use super::backup::pause_expiry;
 use super::credentials::generate_credential;
 use super::deleted_credentials::grants_access;
 use super::entries::{CredentialEntry, Entry, RowVersion, StoredEntry};
@@ -157,13 +158,7 @@ fn disable_new_replication(stored: &StoredEntry, entry: &mut Entry) -> bool {
 /// whether that changed a rule.
 fn disable_expiry(entry: &mut Entry) -> bool {
     let Entry::Bucket(bucket) = entry else { return false };
-    let mut has_changed = false;
-    for rule in &mut bucket.settings.lifecycle {
-        if rule.expiration.is_some() || rule.noncurrent.is_some() {
-            has_changed |= std::mem::take(&mut rule.enabled);
-        }
-    }
-    has_changed
+    !pause_expiry(bucket).is_empty()
 }
 
 /// Gives restored identities a revision after the current one, and revokes the account's sessions.

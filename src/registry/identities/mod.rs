@@ -33,6 +33,7 @@ mod revocation;
 mod session_values;
 mod sessions;
 mod storage;
+mod withheld;
 
 pub use access_keys::NewAccessKey;
 pub use account::{
@@ -47,9 +48,11 @@ pub use principal::{Principal, PrincipalKind};
 pub use revocation::OperatorSignIn;
 pub use session_values::{ALL_ABSENT_KEYS, TRANSITIVE_TAGS, UNKNOWN_KEYS};
 pub use sessions::{SessionCredentials, SessionRequest, SessionSubject};
+pub use withheld::withhold_later_revocations;
 
 pub(super) use index::IdentityIndex;
 pub(super) use storage::{account_of_row, is_account_log_row, is_account_row};
+pub(super) use withheld::account_in;
 
 /// The limits on the identities of one account.
 pub mod limits {

@@ -23,6 +23,7 @@ mod minio_statement;
 mod minio_storage;
 mod pattern;
 mod principal;
+mod renaming;
 mod requester;
 mod statement;
 

@@ -1,0 +1,196 @@
+//! The changes that a bucket needs when it is restored from a backup. This module performs no I/O.
+//!
+//! # Invariants
+//! 1. A bucket under a new name keeps the restrictions of its policy.
+//! 2. A bucket under a new name sends no events, replicas or access logs to the original's targets.
+
+use crate::entries::{BucketEntry, Entry, EntryKey};
+use crate::identities::{Account, IdentityKind, account_in, is_account_row};
+use crate::records::BucketName;
+use crate::service::Registry;
+use crate::settings::policy::IdentityPolicy;
+use crate::settings::{LifecycleRule, Policy, Subscriptions};
+
+/// Gives a bucket a new name, rewrites the resources of its policy for that name, and removes its
+/// subscriptions and its access logging.
+///
+/// # Errors
+/// Returns the cause, and leaves `entry` unchanged, if the policy cannot be carried over.
+pub fn rename_bucket(entry: &mut BucketEntry, name: BucketName) -> Result<(), String> {
+    let (old, new, settings) = (entry.name.as_str(), name.as_str(), &mut entry.settings);
+    if let Some(policy) = &settings.policy {
+        let renamed = policy.for_renamed_bucket(old, new).map_err(|cause| {
+            format!(
+                "cannot apply the policy of the bucket {old} to {new}: {cause}; restore the \
+                 bucket under its original name"
+            )
+        })?;
+        settings.policy = Some(renamed);
+    }
+    // The original text is only shown to clients, which see the stored policy in its absence.
+    let given = settings.policy_as_given.take().map(Policy::from);
+    settings.policy_as_given =
+        given.and_then(|it| it.for_renamed_bucket(old, new).ok()).map(String::from);
+    settings.subscriptions = Subscriptions::default();
+    settings.logging = None;
+    entry.name = name;
+    Ok(())
+}
+
+/// Disables the lifecycle rules that would delete restored versions, which keep their dates. Returns
+/// those rules as they were.
+pub fn pause_expiry(entry: &mut BucketEntry) -> Vec<LifecycleRule> {
+    let mut paused = Vec::new();
+    for rule in &mut entry.settings.lifecycle {
+        if rule.enabled && (rule.expiration.is_some() || rule.noncurrent.is_some()) {
+            paused.push(rule.clone());
+            rule.enabled = false;
+        }
+    }
+    paused
+}
+
+/// Describes the identity policies in `entries` whose `Deny` or `NotResource` may restrict the bucket
+/// `old` more than the bucket `new`. Actions and conditions are disregarded, so the list may be too long.
+#[must_use]
+pub fn denials_of_bucket(entries: &[Entry], old: &str, new: &str) -> Vec<String> {
+    let accounts = entries.iter().filter_map(account_in).filter(|_| old != new);
+    accounts.flat_map(|account| denials_in(&account, old, new)).collect()
+}
+
+fn denials_in(account: &Account, old: &str, new: &str) -> Vec<String> {
+    let (number, mut found) = (account.number(), Vec::new());
+    let is_affected = |policy: &IdentityPolicy| policy.restricts_more(old, new);
+    for policy in account.custom_policies().filter(|it| is_affected(&it.document())) {
+        found.push(format!("the policy '{}' of account {number}", policy.name));
+    }
+    for holder in IdentityKind::ALL.into_iter().flat_map(|kind| account.identities(kind)) {
+        let (noun, name) = (holder.kind.noun(), &holder.name);
+        for policy in holder.inline.values().filter(|it| is_affected(&it.document)) {
+            let policy = &policy.name;
+            found.push(format!("the policy '{policy}' of the {noun} {name} of account {number}"));
+        }
+    }
+    for key in account.keys().filter(|it| it.policy.as_ref().is_some_and(is_affected)) {
+        found.push(format!("the policy of the access key {} of account {number}", key.id));
+    }
+    found
+}
+
+impl Registry {
+    /// Works like [`denials_of_bucket`] for the entries in this node's replica.
+    #[must_use]
+    pub fn local_denials_of_bucket(&self, old: &str, new: &str) -> Vec<String> {
+        let mut keys = self.entry_keys();
+        keys.retain(|key| matches!(key, EntryKey::Credential(id) if is_account_row(id)));
+        let entries: Vec<Entry> = keys.iter().filter_map(|key| self.entry(key).entry).collect();
+        denials_of_bucket(&entries, old, new)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use quorate_base::env::{OsEntropy, UnixMillis};
+    use quorate_cluster::tables::Level;
+
+    use super::{BucketEntry, IdentityKind, IdentityPolicy, LifecycleRule, Policy};
+    use super::{denials_in, pause_expiry, rename_bucket};
+    use crate::identities::{AccountEdit, NewAccessKey};
+    use crate::records::{OwnerId, Versioning};
+    use crate::settings::lifecycle::Expiration;
+    use crate::settings::{AccessLogging, BucketSettings};
+
+    fn bucket(settings: BucketSettings) -> BucketEntry {
+        BucketEntry {
+            name: "old".parse().unwrap(),
+            owner: OwnerId("o".to_owned()),
+            created: UnixMillis(1),
+            n: 3,
+            level: Level::Quorum,
+            versioning: Versioning::Never,
+            lock: None,
+            settings,
+        }
+    }
+
+    /// Returns the settings of a bucket whose policy has these resources, without the ARN's prefix.
+    fn denying(field: &str, resources: &[&str]) -> BucketSettings {
+        let arns: Vec<String> = resources.iter().map(|it| format!("arn:aws:s3:::{it}")).collect();
+        let statement = json!({"Effect": "Deny", "Principal": "*", "Action": "s3:*", field: arns});
+        let text = json!({"Version": "2012-10-17", "Statement": [statement]}).to_string();
+        let policy = Some(Policy::from(text.clone()));
+        BucketSettings { policy, policy_as_given: Some(text), ..<_>::default() }
+    }
+
+    #[test]
+    fn a_renamed_bucket_keeps_its_restrictions_and_stops_logging() {
+        let before = ["old", "old/old/*", "ol*", "o*d/a", "*", "*/b", "old/${aws:username}"];
+        let after =
+            ["new", "new/old/*", "new*", "new*d/a", "new/a", "*", "*/b", "new/${aws:username}"];
+        for field in ["Resource", "NotResource"] {
+            let logging = Some(AccessLogging {
+                target_bucket: "logs".parse().unwrap(),
+                target_prefix: String::new(),
+                key_format: None,
+            });
+            let mut entry = bucket(BucketSettings { logging, ..denying(field, &before) });
+
+            rename_bucket(&mut entry, "new".parse().unwrap()).unwrap();
+
+            assert_eq!(entry.name.as_str(), "new");
+            assert_eq!(entry.settings, denying(field, &after));
+            Policy::parse(entry.settings.policy.unwrap().text(), "new").unwrap();
+        }
+    }
+
+    #[test]
+    fn a_variable_in_the_bucket_name_prevents_the_renaming() {
+        let original = bucket(denying("Resource", &["${aws:username}/*"]));
+        let mut entry = original.clone();
+
+        let error = rename_bucket(&mut entry, "new".parse().unwrap()).unwrap_err();
+
+        assert!(error.contains("has a variable"), "{error}");
+        assert_eq!(entry, original);
+    }
+
+    #[test]
+    fn only_enabled_rules_that_delete_are_paused() {
+        let rule = |enabled, expiration| LifecycleRule { enabled, expiration, ..<_>::default() };
+        let days = Some(Expiration::Days(1));
+        let lifecycle = vec![rule(true, days), rule(false, days), rule(true, None)];
+        let mut entry = bucket(BucketSettings { lifecycle, ..<_>::default() });
+
+        let paused = pause_expiry(&mut entry);
+
+        assert_eq!(paused, [rule(true, days)]);
+        let expected = [rule(false, days), rule(false, days), rule(true, None)];
+        assert_eq!(entry.settings.lifecycle, expected);
+    }
+
+    #[test]
+    fn denials_name_the_holder_of_the_policy() {
+        let deny = |resource: &str| {
+            let statement = json!({"Effect": "Deny", "Action": "s3:*", "Resource": resource});
+            IdentityPolicy::parse(&json!({"Statement": statement}).to_string()).unwrap()
+        };
+        let (entropy, named) = (OsEntropy::new(), deny("arn:aws:s3:::old/*"));
+        let mut edit = AccountEdit::trial(UnixMillis(1), &entropy);
+        edit.create_user("ann", "/").unwrap();
+        edit.put_inline_policy(IdentityKind::User, "ann", "all", deny("*")).unwrap();
+        edit.put_inline_policy(IdentityKind::User, "ann", "one", named.clone()).unwrap();
+        let (id, policy) = (Some("KEY".to_owned()), Some(named));
+        edit.create_key(NewAccessKey { id, policy, ..<_>::default() }).unwrap();
+
+        let found = denials_in(&edit, "old", "new");
+
+        let number = edit.number();
+        let expected = [
+            format!("the policy 'one' of the user ann of account {number}"),
+            format!("the policy of the access key KEY of account {number}"),
+        ];
+        assert_eq!(found, expected);
+    }
+}
