@@ -231,9 +231,9 @@ pub trait Rules {
     }
 
     /// Returns whether a round's value can never be chosen, given that `nodes` never accepted it
-    /// and never will (R3).
+    /// and never will (R3). Requiring a majority would leave a tie open even if all voters respond.
     fn rule_out(&self, config: &VoterConfig, nodes: &BTreeSet<NodeId>) -> bool {
-        config.is_majority(nodes)
+        config.is_blocked_by(nodes)
     }
 
     /// Returns whether a round's value was chosen, given that `nodes` accepted it at some point

@@ -18,6 +18,8 @@ pub struct VoterConfigNumber(pub u64);
 pub struct VoterConfig {
     number: VoterConfigNumber,
     voters: BTreeSet<NodeId>,
+    /// Whether half of the voters may serve a read (rule 16).
+    allows_half_reads: bool,
 }
 
 impl Hash for VoterConfig {
@@ -31,7 +33,14 @@ impl VoterConfig {
     /// Creates a configuration with the given number and voters.
     #[must_use]
     pub const fn new(number: VoterConfigNumber, voters: BTreeSet<NodeId>) -> Self {
-        Self { number, voters }
+        Self { number, voters, allows_half_reads: true }
+    }
+
+    /// Declares that every read needs a majority of these voters, because rule 16 never applies.
+    #[must_use]
+    pub const fn without_half_reads(mut self) -> Self {
+        self.allows_half_reads = false;
+        self
     }
 
     /// Returns the configuration number, which every request of its rounds carries.
@@ -56,6 +65,12 @@ impl VoterConfig {
     #[must_use]
     pub fn can_do_without(&self, lost: &BTreeSet<NodeId>) -> bool {
         self.voters.difference(lost).count() >= majority(self.voters.len())
+    }
+
+    /// Returns whether the voters outside `nodes` are too few to decide a value or to serve a read.
+    #[must_use]
+    pub fn is_blocked_by(&self, nodes: &BTreeSet<NodeId>) -> bool {
+        if self.allows_half_reads { self.is_majority(nodes) } else { !self.can_do_without(nodes) }
     }
 
     /// Returns whether `nodes` include all voters.

@@ -269,6 +269,11 @@ impl Plan {
         Some(())
     }
 
+    fn voter_config(&self, assignments: &ReplicaAssignments) -> Arc<VoterConfig> {
+        let config = assignments.voter_config();
+        Arc::new(if self.failed_for_reads == 0 { config.without_half_reads() } else { config })
+    }
+
     fn begin(&self, state: &mut ModelState, op: usize, epoch: usize) {
         let planned = self.operations[op].op;
         let id = labelled(OperationId::from_bytes([op as u8 + 2; 16]), planned.intent.kind(), 1);
@@ -282,7 +287,7 @@ impl Plan {
             let spare = assignments.spare_reader(|node| failed & bit(node_index(node)) != 0);
             assignments.owners.retain(|it| Some(it.node) != spare);
         }
-        let electorate = Arc::new(assignments.voter_config());
+        let electorate = self.voter_config(&assignments);
         let mut coordinator = Proposer::new(self.rules(), id, planned.intent, electorate);
         let step = start_attempt(&mut coordinator, planned.start, ballot(op, planned.times.0));
         let after = state.finished();
@@ -336,7 +341,7 @@ impl Plan {
         let planned = self.operations[op].op;
         let client = Arc::make_mut(&mut state.clients[op]);
         client.epoch += 1;
-        let electorate = Arc::new(state.assignments[client.epoch].voter_config());
+        let electorate = self.voter_config(&state.assignments[client.epoch]);
         let Stage::Running(coordinator) = &mut client.stage else { return None };
         coordinator.go_on(electorate);
         // Use a ballot above all of the operation's earlier ballots.

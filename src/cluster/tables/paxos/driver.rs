@@ -25,7 +25,7 @@ use quorate_base::causality::HybridTime;
 use quorate_base::consensus::rules::ProductionRules;
 use quorate_base::consensus::{
     AcceptorRejection, AcceptorRequest, AcceptorResponse, Backoff, Ballot, Outcome, Proposer,
-    RejectionReason, Request, RetryMode, Step, VoterConfig, VoterConfigNumber,
+    RejectionReason, Request, RetryMode, Step, VoterConfigNumber,
 };
 use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{FutureSet, Monotonic, PerNode, deadline_in, log, metrics, probe};
@@ -34,6 +34,7 @@ use quorate_base::types::{FailureCause, NodeId, ReplicaFailures, invariant};
 use super::Coordinator;
 use super::offers::{OfferUse, SentOffer};
 use super::operation::{ChangeAdapter, OperationKind, PaxosOperation};
+use super::resolve::Voters;
 use super::response::{VoteResponse, VoteResult, classify_failure, decode_response};
 use super::turns::Turn;
 
@@ -247,8 +248,7 @@ impl ProposerDriver {
 
     /// Switches to the replicas of `plan` and to this node's current voter configuration.
     fn continue_with(&mut self, plan: ReplicaPlan) -> RetryMode {
-        let number = self.coordinator.replica.voter_state().voting();
-        let voter_config = VoterConfig::new(number, plan.owners.iter().copied().collect());
+        let voter_config = self.coordinator.voter_config(&plan, &self.row, Voters::All);
         // Responses from the previous voters no longer count.
         self.responses = FutureSet::new();
         self.request_number += 1;

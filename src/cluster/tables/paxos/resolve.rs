@@ -218,7 +218,12 @@ impl Coordinator {
     }
 
     /// Returns the voters of an operation on the replicas of `plan`.
-    fn voter_config(&self, plan: &ReplicaPlan, row: &RowKey, voters: Voters) -> VoterConfig {
+    pub(super) fn voter_config(
+        &self,
+        plan: &ReplicaPlan,
+        row: &RowKey,
+        voters: Voters,
+    ) -> VoterConfig {
         let mut nodes: BTreeSet<NodeId> = plan.owners.iter().copied().collect();
         if voters == Voters::WithoutSpare
             && row.table.is_index()
@@ -232,7 +237,20 @@ impl Coordinator {
                 nodes.remove(&spare);
             }
         }
-        VoterConfig::new(self.replica.voter_state().voting(), nodes)
+        let config = VoterConfig::new(self.replica.voter_state().voting(), nodes);
+        if row.table.is_index() && self.spans_servers(plan) {
+            config.without_half_reads()
+        } else {
+            config
+        }
+    }
+
+    /// Returns whether the replicas are not all disks of one server. Unlike the number of servers in
+    /// the layout, this also rules out rule 16 for a gateway that still has an older layout.
+    fn spans_servers(&self, plan: &ReplicaPlan) -> bool {
+        let Some(layout) = self.layout.for_requests() else { return false };
+        let mut servers = plan.owners.iter().filter_map(|it| Some(layout.member(*it)?.server()));
+        servers.next().is_some_and(|first| first.is_none() || servers.any(|it| it != first))
     }
 
     async fn resolve_locked(
