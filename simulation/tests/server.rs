@@ -571,4 +571,6 @@ fn each_code_survives_the_disks_that_the_status_promises() {
 #[ignore = "takes minutes; `make test-all` runs it"]
 fn each_shape_survives_the_disks_that_the_status_promises() {
     assert_promises_hold(0..4 * scenario::survival::SHAPES.len() as u64);
+    // No partition of this seed uses all four erased disks.
+    assert_promises_hold(731_100_009..731_100_010);
 }

@@ -5,6 +5,7 @@ use std::cell::Cell;
 use anyhow::{Context, bail, ensure};
 use futures_util::future::join;
 use quorate_admin::admin_api::ToleratedFailures;
+use quorate_base::types::Code;
 
 use super::Run;
 use super::ledger::KINDS;
@@ -34,19 +35,36 @@ impl Run {
         self.ledger.write_each_kind(&self.client()).await?;
         let count = self.seed.of("erased").between(1, promised as u64) as usize;
         let (erased, others) = disks.split_at(count.min(promised));
+        let lost = self.most_pieces_on(erased).await?;
         for disk in erased {
             let (server, number) = self.locate(*disk);
             server.erase(number)?;
         }
         self.sleep(SETTLE_MILLIS).await;
         let left = self.margin().await?.disks as usize;
-        ensure!(left + erased.len() <= promised, "{left} more disks are promised");
+        ensure!(left + lost <= promised, "{left} more disks are promised without {lost} pieces");
         for disk in erased {
             let (server, number) = self.locate(*disk);
             server.replace(number).await?;
         }
         self.write_for(1 << self.seed.of("moment").between(6, 16)).await?;
         self.fail_what_is_promised(others).await
+    }
+
+    /// Returns the most pieces that one body has on `disks`. If the cluster is wider than its code, no
+    /// partition may use all of them.
+    async fn most_pieces_on(&self, disks: &[usize]) -> anyhow::Result<usize> {
+        let Some(code) = self.summary().await?.code else { return Ok(disks.len()) };
+        let width = code.parse::<Code>().ok().context("the code is invalid")?.fragments();
+        let node = self.servers.all[0].gateway_nodes().pop().context("the server has no node")?;
+        let layout = node.membership.holder().current().context("the node has no layout")?;
+        let located = disks.iter().map(|disk| self.locate(*disk));
+        let nodes: Vec<_> = located.map(|(server, number)| server.node_of(number)).collect();
+        let pieces = layout.ring_partitions().map(|partition| {
+            let list = layout.preference_list(partition);
+            list.all().iter().take(width).filter(|it| nodes.contains(it)).count()
+        });
+        pieces.max().context("the layout has no partitions")
     }
 
     async fn margin(&self) -> anyhow::Result<ToleratedFailures> {
