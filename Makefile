@@ -50,7 +50,7 @@ CLUSTER := scripts/local-cluster.sh
 	cluster cluster-stop cluster-clean cluster-status node-new node-stop node-kill node-start \
 	sites sites-stop sites-clean site-kill site-start \
 	bench benchmarks benchmark-ageing benchmark-kept benchmark-outage benchmark-repair benchmark-scale benchmark-strain \
-	benchmark-cassandra benchmark-events benchmark-kv benchmark-large-node benchmark-metadata benchmark-placement benchmark-report benchmark-sustained benchmark-tenants \
+	benchmark-backup benchmark-cassandra benchmark-events benchmark-kv benchmark-large-node benchmark-metadata benchmark-placement benchmark-report benchmark-sustained benchmark-tenants \
 	benchmark-compression benchmark-server e2e soak upgrade-test install-test simulation simulation-fixed mutations fuzz fuzz-guided \
 	fault-deps jepsen jepsen-slice package package-test image-test release-test advisories
 
@@ -190,6 +190,10 @@ benchmark-kept: release ## Compare replication, erasure coding and encryption on
 # The quorate binary also limits the system allocator to two arenas.
 benchmark-events: release ## Compare the CPU time of a PUT with and without a notification, and measure the lag of events
 	benchmarks/events.py --program $(RELEASE)/release/quorate
+
+benchmark-backup: export QUORATE_BIN := $(RELEASE)/release/quorate
+benchmark-backup: release ## Compare a backup and a restore with rclone and restic
+	benchmarks/backup.py $(BACKUP_ARGS)
 
 benchmark-kv: export QUORATE_BIN := $(RELEASE)/release/quorate
 benchmark-kv: release ## Compare the key-value API with etcd on three local nodes each; needs Go (KV_ARGS="--concurrency 128")

@@ -55,6 +55,7 @@ pub use encryption::kms_attributes::{
 pub use encryption::kms_keys::KeyManagementService;
 pub use encryption::{Encryption, MasterKeyRef, NewEncryption};
 pub use error::CatalogError;
+pub use jobs::marks::{MarkPage, MarkRequest, Marked, Position};
 pub use jobs::{Assignment, Pace};
 pub use lost_writes::LostWrite;
 pub use model::condition::{ExpectedAttributes, WriteCondition};
@@ -68,8 +69,8 @@ pub use object_record::PutReceipt;
 pub use objects::{
     AppendError, AppendTarget, BodyPlacement, ByteStream, CurrentWrite, ExtentPlacement,
     InspectError, InspectedPage, KeyLocation, ListEntry, ListObjects, ListPage, ObjectAtRisk,
-    ObjectHistory, ObjectReader, ObjectSettingsChange, PartHealth, ReplicaContents, ShardCursor,
-    WeakestPart,
+    ObjectHistory, ObjectReader, ObjectSettingsChange, PartHealth, ReplicaContents, RestoredPlace,
+    ShardCursor, WeakestPart,
 };
 pub use origin::history::{
     Histories, HistoryPage, ImportPlace, MIGRATION_TARGET, OriginVersion, VersionRead, is_migrating,

@@ -26,6 +26,7 @@ use super::classes::reencode_backlog::ReencodeBacklog;
 use super::encryption::key_generation::KeyFences;
 use super::encryption::kms_keys::{KeyManagementService, KmsClient, KmsKeyCache};
 use super::error::CatalogError;
+use super::jobs::marks::Marks;
 use super::jobs::{Assignment, JobIndex};
 use super::lost_writes::LostWrites;
 use super::origin::Origin;
@@ -68,6 +69,7 @@ pub struct Catalog {
     pub(super) classes: Arc<StorageClasses>,
     pub(super) backlog: Arc<ReencodeBacklog>,
     pub(super) jobs: Arc<JobIndex>,
+    pub(super) marks: Arc<Marks>,
     pub(super) assignment: Arc<parking_lot::Mutex<Option<Arc<Assignment>>>>,
     pub(super) known_damage: Arc<parking_lot::Mutex<KnownDamage>>,
     pub(super) packing: Arc<PackState>,

@@ -58,6 +58,7 @@ impl Catalog {
             coordinator.context(),
             limits.attached_max,
         );
+        write_hook.marks.open(&**coordinator.replica().rows().meta());
         Self {
             coordinator,
             registry,
@@ -70,6 +71,7 @@ impl Catalog {
             backlog: Arc::clone(&write_hook.backlog),
             packing: Arc::default(),
             jobs: Arc::clone(&write_hook.jobs),
+            marks: Arc::clone(&write_hook.marks),
             usage_cache: Arc::default(),
             assignment: Arc::default(),
             known_damage: Arc::default(),
@@ -90,7 +92,10 @@ impl Catalog {
     #[boxed]
     pub async fn serve(&self, request: Message) -> Result<Message, HandlerError> {
         let Ok(catalog_request) = decode_message::<CatalogRequest>(&request.body) else {
-            return self.registry.serve(request).await;
+            return match self.serve_marks(&request).await {
+                Some(response) => response,
+                None => self.registry.serve(request).await,
+            };
         };
         let response = match catalog_request {
             CatalogRequest::Count { shards, age_max_millis } => {

@@ -19,6 +19,7 @@ use super::encryption::key_generation::KeyFences;
 use super::encryption::references::check_key_fences;
 use super::garbage::{NOTES_PREFIX, queue_garbage, queue_object_garbage};
 use super::jobs::JobIndex;
+use super::jobs::marks::Marks;
 use super::lost_writes::LostWrites;
 use super::objects::queue_sloppy_body;
 use super::rows::{ObjectRow, UploadKind, UploadRow};
@@ -32,6 +33,7 @@ pub struct CatalogWriteHook {
     pub(super) key_fences: Arc<KeyFences>,
     pub(super) backlog: Arc<ReencodeBacklog>,
     pub(super) jobs: Arc<JobIndex>,
+    pub(super) marks: Arc<Marks>,
     pub(super) outbox: Arc<OutboxState>,
 }
 
@@ -48,6 +50,7 @@ impl CatalogWriteHook {
             key_fences: Arc::default(),
             backlog: Arc::default(),
             jobs: Arc::new(JobIndex::new(&NOTES_PREFIX, super::value_rows::stored_size)),
+            marks: Arc::default(),
             outbox: Arc::default(),
         })
     }
@@ -76,6 +79,9 @@ impl CatalogWriteHook {
             queue_sloppy_body(&self.context, &self.registry, change, &object.body, batch);
         }
         self.lost_writes.record_conflict(change, (before, incoming), batch)?;
+        if change.before != Some(change.after) {
+            self.marks.mark_object(&self.context, change.row, (before, after), batch);
+        }
         self.jobs.index_object(&self.context, change, (before, after), batch);
         Ok(())
     }
@@ -108,6 +114,11 @@ impl WriteHook for CatalogWriteHook {
     ) -> Result<DataPresence, ReplicationError> {
         check_key_fences(&self.key_fences.fenced_keys(|| self.context.clock.monotonic()), change)?;
         self.outbox.index_change(change, batch);
+        if matches!(change.row.table, TableId::Versions | TableId::Kv | TableId::Registers)
+            && change.before != Some(change.after)
+        {
+            self.marks.mark_row(&self.context, change.row, batch);
+        }
         if matches!(change.row.table, TableId::Kv | TableId::Registers) {
             super::value_rows::index_expiry(change, batch);
             self.index_for_jobs(change, batch);

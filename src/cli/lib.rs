@@ -231,7 +231,7 @@ enum Command {
     /// Show, verify or resync the replication of buckets to other S3 endpoints
     #[command(subcommand)]
     Replication(replication::ReplicationCommand),
-    /// Set up and test a backup in a second cluster or in MinIO, or restore from it
+    /// Set up and test a backup at any S3 provider, or restore from it
     #[command(subcommand)]
     Backup(backup::BackupCommand),
     /// Move all buckets and identities here from MinIO, another S3 server or salvaged data

@@ -9,7 +9,8 @@ pub use exact_replication::{
     CheckDepth, DamagedBody, DataCursor, DataPage, DataQuery, DigestPage, DigestQuery, DigestScope,
     FETCHED_BYTES, INSPECTED_VERSIONS_MAX, Leaves, OutgoingReplica, ReadCheck, ReplicaChange,
     ReplicaData, ReplicaError, ReplicaOutcome, ReplicaReceiver, ReplicaRights, ReplicaSender,
-    StagedReplica, VersionCoordinate, VersionDigest, VersionStatus, is_staging_upload,
+    SourceEncryption, SourceObject, StagedReplica, VersionCoordinate, VersionDigest, VersionStatus,
+    is_staging_upload,
 };
 pub use handles::{ChangeDelivery, ExactReplication, Outboxes};
 pub use outbox::{BacklogLimit, BacklogReport, Delivery, DeliveryError, PendingKey};

@@ -110,13 +110,19 @@ impl Registry {
     /// The name of the document that describes the latest migration. It is never removed.
     pub const MIGRATION_DOCUMENT: &'static str = "local/migration";
 
+    /// The name of the document that exists once a migrated version was restored from a backup.
+    pub const FOREIGN_IDS_DOCUMENT: &'static str = "local/foreign-ids";
+
     /// The prefix of the documents that record what setup files have declared.
     pub const SETUP_DOCUMENT_PREFIX: &'static str = "setup/";
 
     /// Returns whether any version can have the ID that another store gave it.
     #[must_use]
     pub fn has_migrated(&self) -> bool {
-        self.cache.documents().0.read().contains_key(Self::MIGRATION_DOCUMENT)
+        let documents = self.cache.documents().0.read();
+        [Self::MIGRATION_DOCUMENT, Self::FOREIGN_IDS_DOCUMENT]
+            .iter()
+            .any(|it| documents.contains_key(*it))
     }
 
     /// Returns a document from this node's replica, or `None` if it does not exist.

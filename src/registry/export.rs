@@ -9,10 +9,11 @@ use argon2::{Algorithm, Argon2, Block, Params, Version};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ring::digest::{SHA256, digest};
+use ring::hmac;
 use serde::{Deserialize, Serialize};
 
 use quorate_base::codec::{decode_message, encode_message};
-use quorate_base::env::{Entropy, blocking};
+use quorate_base::env::{Entropy, UnixMillis, blocking};
 use quorate_base::types::decode_text_lossy;
 use quorate_cluster::membership::facts::CURRENT_REVISION;
 use quorate_cluster::tables::Outcome;
@@ -81,7 +82,8 @@ pub struct ExportKey {
 
 impl ExportKey {
     /// Derives the key. This needs 64 MiB and blocks the thread.
-    fn derive(passphrase: &str, salt: String) -> Option<Self> {
+    #[must_use]
+    pub fn derive(passphrase: &str, salt: String) -> Option<Self> {
         let (mut key, (memory, passes, lanes)) = ([0; 32], ARGON2);
         let params = Params::new(memory, passes, lanes, Some(key.len())).ok()?;
         let blocks = vec![Block::default(); params.block_count()];
@@ -94,6 +96,19 @@ impl ExportKey {
             )
             .ok()?;
         Some(Self { salt, key: Secret(hex::encode(key)) })
+    }
+
+    /// Returns the salt, which is not secret.
+    #[must_use]
+    pub fn salt(&self) -> &str {
+        &self.salt
+    }
+
+    /// Returns an independent key for `purpose`.
+    #[must_use]
+    pub fn subkey(&self, purpose: &str) -> [u8; 32] {
+        let key = hmac::Key::new(hmac::HMAC_SHA256, self.key.0.as_bytes());
+        hmac::sign(&key, purpose.as_bytes()).as_ref().first_chunk().copied().unwrap_or_default()
     }
 
     fn cipher(&self) -> Result<SecretBox, ExportError> {
@@ -222,7 +237,16 @@ fn is_exported(id: &str) -> bool {
 }
 
 impl Registry {
-    async fn derive_key(&self, passphrase: &str, salt: String) -> Result<ExportKey, ExportError> {
+    /// Derives the key that `passphrase` has with this salt.
+    ///
+    /// # Errors
+    /// Returns an error if the salt is too short.
+    #[boxed]
+    pub async fn derive_key(
+        &self,
+        passphrase: &str,
+        salt: String,
+    ) -> Result<ExportKey, ExportError> {
         let (passphrase, tasks) = (passphrase.to_owned(), &self.coordinator.context().tasks);
         let work = blocking(tasks, move || ExportKey::derive(&passphrase, salt));
         work.await.flatten().ok_or_else(|| internal("cannot derive a key from the passphrase"))
@@ -245,6 +269,17 @@ impl Registry {
     pub fn export_digest(&self) -> String {
         let plaintext = encode_message(&self.exported_entries()).unwrap_or_default();
         hex::encode(digest(&SHA256, &plaintext))
+    }
+
+    /// Returns the time of the first change of an exported row that is still visible and not before `time`.
+    #[must_use]
+    pub fn first_exported_change(&self, time: UnixMillis) -> Option<UnixMillis> {
+        let credentials = self.cache.rows_where(|row| is_exported(&row.access_key_id));
+        let buckets = self.cache.bucket_names_where(|_| true).into_iter();
+        let buckets = buckets.filter_map(|name| self.cache.bucket_row(name.as_str()));
+        let written = credentials.iter().map(|row| row.version.written());
+        let written = written.chain(buckets.map(|row| row.version.written()));
+        written.map(|it| UnixMillis(it.millis())).filter(|it| *it >= time).min()
     }
 
     /// Exports this node's replica, protected by `passphrase` or else by the cluster secret. The

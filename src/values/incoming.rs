@@ -251,7 +251,7 @@ impl<'a> KvStore<'a> {
         )
     }
 
-    async fn merge_siblings(
+    pub(crate) async fn merge_siblings(
         self,
         name: KeyInBucket<'_>,
         state: SiblingState,

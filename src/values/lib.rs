@@ -19,6 +19,7 @@ mod outgoing;
 mod page_start;
 mod register_merge;
 mod registers;
+mod saved;
 mod sibling_expiry;
 mod siblings;
 mod state;
@@ -39,5 +40,6 @@ pub use kv::{
 };
 pub use listing::{KV_PAGE_BYTES_MAX, KvListed, KvListedPage, KvListing};
 pub use outgoing::{ENTRY_BYTES_MAX, EntryDelivery, LostEntry, OutgoingEntry};
+pub use saved::{EntryRestore, SavedEntry};
 pub use state::{KvData, KvItem, KvState, decrypted_state};
 pub use write::{KvChange, KvConditions, KvTags, KvWrite, KvWriteError};

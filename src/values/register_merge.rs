@@ -12,7 +12,9 @@ use quorate_base::causality::HybridTime;
 use quorate_base::env::UnixMillis;
 use quorate_base::types::BucketId;
 use quorate_catalog::recording::term_of;
-use quorate_catalog::stored::{ChangeStamp, KvValue, OutboxRow as _, RegisterRow, RegisterStamp};
+use quorate_catalog::stored::{
+    ChangeStamp, KvSibling, KvValue, OutboxRow as _, RegisterRow, RegisterStamp,
+};
 use quorate_catalog::{ChangeSummary, Requester};
 use quorate_cluster::tables::{RowKey, RowToChange, era_of};
 use quorate_registry::BucketRecord;
@@ -82,6 +84,19 @@ impl RegisterRecorder {
         };
         let kind = if self.is_expiry { EventKind::Expire } else { EventKind::Put };
         self.row_with(current, (value, stamp), kind)
+    }
+
+    /// Returns the row after a restore of `write`, which keeps its entity tag.
+    pub(crate) fn record_restored(
+        &self,
+        current: Option<&RegisterRow>,
+        write: Option<&KvSibling>,
+    ) -> RegisterRow {
+        let Some(write) = write else { return self.record_local(current, None) };
+        let previous = current.and_then(|row| row.stamp_in(self.floor.term)).unwrap_or_default();
+        let order = self.floor.above(previous.order);
+        let stamp = RegisterStamp { order, write: Some((write.dot, write.stamp)), source: None };
+        self.row_with(current, (write.value.clone(), stamp), EventKind::Put)
     }
 
     /// Returns `current` with an outbox entry, or `None` if it has no state or is already pending.

@@ -1,18 +1,18 @@
 """`quorate backup setup` and `quorate backup restore`, against an attacker with all credentials of the source."""
 
-import dataclasses
 import json
 import pathlib
-import subprocess
 import time
 import urllib.parse
 from typing import Any
 
 import pytest
 
-from cluster import Node, clean_environment, until
-from iam_accounts import Account
+from backup_pair import UNPROVEN, Pair, await_complete, settled_second, states, status
+from cluster import Node, until
+from iam_accounts import Account, allow, deny, policy
 from kv import Kv
+from refusals import refused
 from replicas import ENABLED, PATIENCE_SECONDS, Relay, add_target, catch_up, end_second, replicate, rule, state
 from test_backup_manual import write_profile
 from test_entry_history import kv, values
@@ -22,37 +22,19 @@ BUCKET = {"Bucket": "photos"}
 EXPIRY = {**ENABLED, "ID": "short", "Filter": {}, "NoncurrentVersionExpiration": {"NoncurrentDays": 1}}
 
 
-@dataclasses.dataclass
-class Clusters:
+class Clusters(Pair):
     """Production, with the bucket `photos`, and the cluster for its backup."""
 
-    production: Node
-    backup: Node
-    folder: pathlib.Path
-
-    def start(self, node: Node, *arguments: str) -> subprocess.Popen[str]:
-        files = ["--backup", self.folder / "backup.env", "--passphrase-file", self.folder / "passphrase"]
-        variables = clean_environment(
-            QUORATE_ADMIN_URL=node.admin_url,
-            QUORATE_ADMIN_TOKEN=node.cluster.token,
-            # Another node than that of the admin API must accept the keys that the command creates.
-            AWS_ENDPOINT_URL=node.cluster.nodes[-1].endpoint,
-            QUORATE_KV_URL=node.kv_url,
-        )
-        command = [node.binary, "backup", *arguments, *files]
-        return subprocess.Popen(command, env=variables, text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
-
-    def run(self, node: Node, *arguments: str, code: int = 0) -> str:
-        with self.start(node, *arguments) as process:
-            output = process.communicate()[0]
-        assert process.returncode == code, output
-        return output
+    def __init__(self, production: Node, backup: Node, folder: pathlib.Path) -> None:
+        super().__init__(production, folder)
+        self.backup = backup
 
     def protect(self) -> str:
         """Sets up the backup, and returns a time at which it was complete."""
         self.run(self.production, "setup", "photos")
         assert catch_up(self.production, "photos")["erasable"] is None
-        return end_second()
+        assert status(self.production)["erasable"] is None
+        return settled_second(self.production, ["photos"])
 
     def attack(self) -> None:
         node, s3 = self.production, self.production.s3()
@@ -89,8 +71,8 @@ def test_a_bucket_is_restored_beside_the_damaged_one(clusters: Clusters) -> None
     node, key = clusters.production, clusters.production.cluster.key
     good = entries(node, key, "photos")
     # This value has expired at the restore.
-    Kv(node).put("photos", "lease", b"good", headers={"x-quorate-ttl": "5"})
-    expiry, before = time.time() + 5, clusters.protect()
+    Kv(node).put("photos", "lease", b"good", headers={"x-quorate-ttl": "7"})
+    expiry, before = time.time() + 7, clusters.protect()
     clusters.attack()
     time.sleep(max(0, expiry + 0.5 - time.time()))
 
@@ -117,6 +99,58 @@ def test_a_bucket_is_restored_beside_the_damaged_one(clusters: Clusters) -> None
     assert "again exists" in clusters.run(node, "restore", "photos", "--as", "again", "--to", before, code=1)
 
 
+@pytest.mark.lengthy
+def test_an_exact_copy_returns_to_its_owner_and_stays_closed_while_it_is_restored(clusters: Clusters) -> None:
+    node, s3, owner = clusters.production, clusters.production.s3(), Account(clusters.production)
+    owner.s3.create_bucket(Bucket="own", ObjectLockEnabledForBucket=True)
+    owner.s3.put_object(Bucket="own", Key="secret", Body=b"secret")
+    denial = {**deny("s3:GetObject", "arn:aws:s3:::own/secret"), "Principal": "*"}
+    owner.s3.put_bucket_policy(Bucket="own", Policy=policy(denial))
+    user = node.s3(owner.user("reader", allow("s3:*")))
+    clusters.run(node, "setup", "own")
+    before = clusters.proven_second(node)
+    for name, version in versions(owner.s3, "own"):
+        owner.s3.delete_object(Bucket="own", Key=name, VersionId=version)
+    owner.s3.delete_bucket(Bucket="own")
+    s3.create_bucket(Bucket="own")
+
+    restore = ("restore", "own", "--as", "again", "--to", before)
+    with clusters.start(node, *restore) as process:
+        assert any("verifying the copy" in line for line in process.stdout or ())
+        process.kill()
+    with refused("AccessDenied"):
+        user.get_object(Bucket="again", Key="secret")
+    clusters.run(node, *restore)
+
+    assert [key for key, _ in versions(user, "again")] == ["secret"]
+    for client in (user, owner.s3, s3):
+        with refused("AccessDenied"):
+            client.get_object(Bucket="again", Key="secret")
+    with refused("AccessDenied"):
+        s3.list_objects_v2(Bucket="again")
+
+
+@pytest.mark.lengthy
+def test_an_exact_copy_without_an_owner_is_restored(clusters: Clusters, new_cluster: Any) -> None:
+    node, key = clusters.production, clusters.production.cluster.key
+    node.cli("bucket", "create", "common")
+    node.cli("key", "grant", key[0], "common", "--read", "--write", "--owner")
+    node.s3().put_bucket_versioning(Bucket="common", VersioningConfiguration=ENABLED)
+    node.s3().put_object(Bucket="common", Key="shared", Body=b"shared")
+    Kv(node).put("common", "text", b"good")
+    clusters.run(node, "setup")
+    assert all(it["is_exact"] for it in status(node)["buckets"])
+    before, new = clusters.proven_second(node), new_cluster(1).nodes[0]
+    count = len(json.loads(new.cli("key", "list", "-o", "json").stdout))
+
+    clusters.run(new, "restore", "--to", before)
+
+    assert contents(new.s3(key), "common") == {"shared": b"shared"} and contents(new.s3(key), "photos") == GOOD
+    assert entries(new, key, "common") == entries(node, key, "common")
+    assert len(json.loads(new.cli("key", "list", "-o", "json").stdout)) == count + 1
+    assert len(json.loads(new.cli("bucket", "info", "common", "-o", "json").stdout)["grants"]) == 1
+
+
 def test_a_backup_whose_setup_did_not_finish_is_reported_as_incomplete(clusters: Clusters) -> None:
     node, backup, profile = clusters.production, clusters.backup, clusters.folder / "backup.env"
     relay, direct = Relay(urllib.parse.urlsplit(backup.endpoint).port), profile.read_text()
@@ -126,11 +160,13 @@ def test_a_backup_whose_setup_did_not_finish_is_reported_as_incomplete(clusters:
         assert process.stdout and any("Waiting for the copies" in line for line in process.stdout)
         process.kill()
     until(lambda: "key-4" in contents(backup.s3(), "photos"), PATIENCE_SECONDS, lambda: "nothing was copied")
+    until(lambda: status(node)["saved_unix_ms"], PATIENCE_SECONDS, lambda: str(status(node)))
 
     output = clusters.run(node, "restore", "photos", "--as", "part", "--to", end_second(), code=3)
 
     relay.close()
-    assert "may lack data" in output and "key-0" not in contents(node.s3(), "part")
+    assert "may lack data" in output or UNPROVEN in output
+    assert "key-0" not in contents(node.s3(), "part")
 
 
 @pytest.mark.lengthy
@@ -163,8 +199,7 @@ def test_an_interrupted_restore_of_a_cluster_is_resumed(clusters: Clusters, new_
     assert planted[0] not in new.cli("key", "list").stdout
     assert "another time" in clusters.run(new, "restore", "--to", end_second(), code=1)
     clusters.run(new, "setup", "photos")
-    catch_up(new, "photos")
-    clusters.run(new, "restore", "photos", "--as", "again", "--to", end_second())
+    clusters.run(new, "restore", "photos", "--as", "again", "--to", settled_second(new, ["photos"]))
     assert contents(new.s3(key), "again") == GOOD and entries(new, key, "again") == good
 
 
@@ -236,18 +271,14 @@ def test_a_backup_without_a_manifest_is_restored_and_continued(clusters: Cluster
 def test_a_backup_stays_complete_when_its_bucket_gets_another_owner(clusters: Clusters) -> None:
     node, heir = clusters.production, Account(clusters.production)
     clusters.protect()
-
-    def states() -> list[str]:
-        shown = node.cli("backup", "status", "-o", "json", check=False).stdout
-        return [it["state"] for it in json.loads(shown)["buckets"]]
-
-    until(lambda: states() == ["complete"], PATIENCE_SECONDS, lambda: str(states()))
+    await_complete(node, 1)
 
     node.cli("bucket", "set-owner", "photos", heir.key[0])
 
     heir.s3.put_object(**BUCKET, Key="later", Body=b"later")
     for _ in range(20):
-        assert states() == ["complete"]
+        assert states(node) in (["complete"], ["following"])
         time.sleep(0.2)
+    await_complete(node, 1)
     catch_up(node, "photos")
     assert contents(clusters.backup.s3(), "photos")["later"] == b"later"

@@ -12,7 +12,7 @@ import pytest
 
 from cluster import REGION, Node
 from programs import run
-from replicas import MIB, catch_up, end_second, put_parts, state
+from replicas import MIB, catch_up, put_parts, state
 
 OPERATIONS = pathlib.Path(__file__).parents[2] / "docs/operations"
 PAGES = [OPERATIONS / "backup-and-restore.md", OPERATIONS / "manual-backups.md"]
@@ -112,7 +112,7 @@ def test_the_manual_restores_everything_and_leaves_the_backup_unchanged(
     original, saved = snapshot(production.s3()), snapshot(backup.s3())
     created = production.s3().list_buckets()["Buckets"][0]["CreationDate"]
     production.kill()
-    follow("Restoring a backup", tmp_path, TIME=end_second())
+    follow("Restoring a backup", tmp_path)
 
     assert snapshot(new.s3(key)) == original
     assert kv(new, key, "export", "photos") == entries and len(entries.splitlines()) == 3

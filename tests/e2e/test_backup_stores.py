@@ -6,16 +6,16 @@ import pathlib
 import time
 import urllib.parse
 from typing import Any
-from unittest import mock
 
 import boto3
 import botocore.exceptions
 import pytest
 
+from backup_pair import UNPROVEN, await_complete, settled_second, states, status
 from cluster import Node, until
 from content import MIB, data
 from kv import Kv
-from replicas import ENABLED, PATIENCE_SECONDS, Relay, await_state, catch_up, end_second, put_parts
+from replicas import ENABLED, PATIENCE_SECONDS, Relay, end_second, put_parts
 from test_backup_commands import Clusters, entries
 from test_backup_manual import write_profile
 from test_bucket_import import minio  # noqa: F401 (fixture)
@@ -28,6 +28,7 @@ KEYS = ["report", "report/page", "dir/", "a//b", "/../up", "x" * 300, "sp ace!",
 UNTIL = (datetime.datetime.now(datetime.UTC) + datetime.timedelta(days=1)).replace(microsecond=0)
 KEPT = ("ETag", "Metadata", "WebsiteRedirectLocation", "ServerSideEncryption", "SSEKMSKeyId")
 BUCKETS = ("present", "locked", "unversioned")
+ARCHIVE = "quorate-backup-plain-archive"
 
 
 class Stores(Clusters):
@@ -73,26 +74,6 @@ def fill(node: Node, bucket: str) -> None:
     Kv(node).put(bucket, "deleted", b"good")
 
 
-def status(node: Node) -> Any:
-    return json.loads(node.cli("backup", "status", "-o", "json", check=False).stdout)
-
-
-def await_complete(node: Node, count: int) -> None:
-    def is_complete() -> bool:
-        return [it["state"] for it in status(node)["buckets"]] == ["complete"] * count
-
-    until(is_complete, PATIENCE_SECONDS, lambda: str(status(node)))
-
-
-def settled_second(node: Node, buckets: Any) -> str:
-    """Returns a time at which the backup had all writes and settings."""
-    for bucket in buckets:
-        catch_up(node, bucket)
-    # The worker saves a change in its next step.
-    time.sleep(3)
-    return end_second()
-
-
 def model(node: Node, key: tuple[str, str], bucket: str) -> dict[str, Any]:
     s3, found = node.s3(key), {"entries": entries(node, key, bucket)}
     for listed in s3.list_objects_v2(Bucket=bucket).get("Contents", []):
@@ -103,19 +84,23 @@ def model(node: Node, key: tuple[str, str], bucket: str) -> dict[str, Any]:
     return found
 
 
-def attack(node: Node, bucket: str) -> None:
-    s3 = node.s3()
-    s3.put_object_tagging(Bucket=bucket, Key="report", Tagging={"TagSet": [{"Key": "state", "Value": "bad"}]})
-    catch_up(node, bucket)
-    for key in [*KEYS, "note"]:
-        s3.put_object(Bucket=bucket, Key=key, Body=b"ransom")
-    Kv(node).put(bucket, "text", b"ransom", resolve="lww")
-    Kv(node).put(bucket, "note", b"ransom")
-    catch_up(node, bucket)
-    for key, version in versions(s3, bucket):
-        if key not in ("note", "held", "retained"):
-            s3.delete_object(Bucket=bucket, Key=key, VersionId=version)
-    catch_up(node, bucket)
+def attack(stores: Stores) -> None:
+    """Damages every bucket in three steps, each of which reaches the backup."""
+    node, s3 = stores.production, stores.production.s3()
+    for bucket in BUCKETS:
+        s3.put_object_tagging(Bucket=bucket, Key="report", Tagging={"TagSet": [{"Key": "state", "Value": "bad"}]})
+    stores.save(node)
+    for bucket in BUCKETS:
+        for key in [*KEYS, "note"]:
+            s3.put_object(Bucket=bucket, Key=key, Body=b"ransom")
+        Kv(node).put(bucket, "text", b"ransom", resolve="lww")
+        Kv(node).put(bucket, "note", b"ransom")
+    stores.save(node)
+    for bucket in BUCKETS:
+        for key, version in versions(s3, bucket):
+            if key not in ("note", "held", "retained"):
+                s3.delete_object(Bucket=bucket, Key=key, VersionId=version)
+    stores.save(node)
 
 
 def codes(node: Node) -> set[str]:
@@ -133,6 +118,8 @@ def test_a_restore_equals_the_cluster_before_the_attack(stores: Stores, new_clus
     s3.put_object(Bucket="locked", Key="held", Body=b"held", ObjectLockLegalHoldStatus="ON")
     s3.put_object(Bucket="locked", Key="retained", ObjectLockMode="COMPLIANCE", ObjectLockRetainUntilDate=UNTIL)
     await_complete(old, 3)
+    exact = {it["bucket"] for it in status(old)["buckets"] if it["is_exact"]}
+    assert exact == (set() if stores.backup is old else {"present", "locked"})
     for bucket in BUCKETS:
         name, version = next(it for it in versions(s3, bucket) if it[0] == "deleted")
         s3.delete_object(Bucket=bucket, Key=name, VersionId=version)
@@ -145,12 +132,11 @@ def test_a_restore_equals_the_cluster_before_the_attack(stores: Stores, new_clus
     expiry = {**ENABLED, "ID": "old", "Filter": {"Prefix": "report"}, "Expiration": {"Date": "2020-01-01T00:00:00Z"}}
     s3.put_bucket_lifecycle_configuration(Bucket="present", LifecycleConfiguration={"Rules": [expiry]})
     later_key = old.cluster.create_key("later")
-    good, before = {it: model(old, key, it) for it in BUCKETS}, settled_second(old, BUCKETS)
+    good, before = {it: model(old, key, it) for it in BUCKETS}, stores.proven_second(old)
 
     s3.delete_bucket_policy(Bucket="present")
     s3.put_object_lock_configuration(Bucket="locked", ObjectLockConfiguration={"ObjectLockEnabled": "Enabled"})
-    for bucket in BUCKETS:
-        attack(old, bucket)
+    attack(stores)
     planted, new = old.cluster.create_key("planted"), new_cluster(1).nodes[0]
     assert "finished restore" in stores.run(new, "restore", "--to", before, "--resume-lifecycle", code=1)
     output = stores.run(new, "restore", "--to", before)
@@ -182,6 +168,7 @@ def test_a_test_finds_an_emptied_copy_and_a_setup_repairs_it(stores: Stores) -> 
     assert "last passed a test 0 minutes ago" in node.cli("status", check=False).stdout
     passed, copy = status(node)["last_pass_unix_ms"], status(node)["buckets"][0]["copy"]
     until(lambda: node.metric("quorate_backup_test_passed_timestamp_seconds") == passed // 1000, 30, lambda: "metric")
+    assert copy == (ARCHIVE if stores.backup is node else "present")
     assert owner.get_bucket_lifecycle_configuration(Bucket=copy)["Rules"][0]["NoncurrentVersionExpiration"] == {
         "NoncurrentDays": 30
     }
@@ -189,23 +176,24 @@ def test_a_test_finds_an_emptied_copy_and_a_setup_repairs_it(stores: Stores) -> 
     before = end_second()
     for name, version in versions(owner, copy):
         owner.delete_object(Bucket=copy, Key=name, VersionId=version)
-    if copy != "present":
+    if copy == ARCHIVE:
         owner.delete_bucket(Bucket=copy)
         owner.create_bucket(Bucket=copy, ObjectLockEnabledForBucket=True)
-        await_state(node, "present", lambda found: found["condition"] == "differs")
 
-    assert "FAILED present" in stores.run(node, "test", code=1)
+    assert ("FAILED" if copy == ARCHIVE else "FAILED present") in stores.run(node, "test", code=1)
     assert "BACKUP_TEST_FAILED" in codes(node) and status(node)["last_pass_unix_ms"] == passed
     stores.run(node, "setup")
     stores.run(node, "test", "--all")
-    if copy != "present":
-        assert "newer than that time" in stores.run(node, "restore", "present", "--as", "old", "--to", before, code=1)
+    if copy == ARCHIVE:
+        stores.run(node, "restore", "present", "--as", "old", "--to", before, code=1)
+        assert [it["Name"] for it in node.s3().list_buckets()["Buckets"]] == ["present"]
     assert not any(code.startswith("BACKUP") for code in codes(node))
     stores.run(node, "restore", "present", "--as", "again", "--to", settled_second(node, ["present"]))
     assert model(node, node.cluster.key, "again") == model(node, node.cluster.key, "present")
 
 
 @pytest.mark.lengthy
+@pytest.mark.parametrize("stores", ["quorate"], indirect=True)
 def test_only_the_operator_ends_a_backup(stores: Stores) -> None:
     node, s3 = stores.production, stores.production.s3()
     stores.run(node, "setup")
@@ -230,7 +218,30 @@ def test_only_the_operator_ends_a_backup(stores: Stores) -> None:
     with pytest.raises(botocore.exceptions.ClientError, match="ReplicationConfigurationNotFound"):
         s3.get_bucket_replication(Bucket="present")
     assert json.loads(node.cli("target", "list", "-o", "json").stdout) == [] and "BACKUP_INCOMPLETE" not in codes(node)
-    assert "may lack data" in stores.run(node, "restore", "again", "--as", "stale", "--to", end_second(), code=3)
+    time.sleep(2)
+    assert UNPROVEN in stores.run(node, "restore", "again", "--as", "stale", "--to", end_second(), code=3)
+
+
+@pytest.mark.lengthy
+def test_an_archive_has_no_rule_that_the_owner_of_a_bucket_could_remove(stores: Stores) -> None:
+    node, s3 = stores.production, stores.production.s3()
+    s3.create_bucket(Bucket="plain")
+    fill(node, "plain")
+    stores.run(node, "setup", "plain")
+    assert json.loads(node.cli("target", "list", "-o", "json").stdout) == [] and status(node)["erasable"] is None
+    with pytest.raises(botocore.exceptions.ClientError, match="ReplicationConfigurationNotFound"):
+        s3.get_bucket_replication(Bucket="plain")
+
+    s3.delete_bucket_replication(Bucket="plain")
+    s3.delete_object(Bucket="plain", Key="deleted")
+    node.cli("backup", "stop")
+
+    copies = [it["Name"] for it in stores.owner.list_buckets()["Buckets"] if "-plain-" in it["Name"]]
+    assert copies == [ARCHIVE] and not any(code.startswith("BACKUP") for code in codes(node))
+    stores.run(node, "restore", "plain", "--as", "again", "--to", "latest")
+    assert model(node, node.cluster.key, "again") == model(node, node.cluster.key, "plain")
+    time.sleep(2)
+    assert UNPROVEN in stores.run(node, "restore", "plain", "--as", "stale", "--to", end_second(), code=3)
 
 
 @pytest.mark.lengthy
@@ -244,20 +255,21 @@ def test_an_archive_keeps_the_kms_key_and_a_cut_link_is_reported(stores: Stores)
     s3.create_bucket(Bucket="plain")
     s3.put_object(Bucket="plain", Key="secret", Body=b"secret", ServerSideEncryption="aws:kms", SSEKMSKeyId="team")
     stores.run(node, "setup", "plain")
-    good, before = model(node, node.cluster.key, "plain"), end_second()
+    good, before = model(node, node.cluster.key, "plain"), settled_second(node, ["plain"])
 
     relay.fault = lambda _method, _path: "reject"
     s3.put_object(Bucket="plain", Key="delayed", Body=b"delayed")
     during = end_second()
-    until(lambda: status(node)["buckets"][0]["gaps"], PATIENCE_SECONDS, lambda: str(status(node)))
-    assert "changes have been pending" in node.cli("backup", "status", check=False).stdout
+    # A restore trusts a save that arrives up to ten seconds late.
+    time.sleep(12)
+    until(lambda: states(node) == ["failing"], PATIENCE_SECONDS, lambda: str(status(node)))
+    shown = node.cli("backup", "status")
+    assert shown.returncode == 3 and "pending" in shown.stdout.lower() and "BACKUP_INCOMPLETE" in codes(node)
     relay.fault = lambda _method, _path: None
     await_complete(node, 1)
 
-    assert "lagged" in stores.run(node, "restore", "plain", "--as", "during", "--to", during, code=3)
+    assert UNPROVEN in stores.run(node, "restore", "plain", "--as", "during", "--to", during, code=3)
     stores.run(node, "restore", "plain", "--as", "before", "--to", before)
-    # The ETag of an SSE-KMS object is not a digest, so its plain copy cannot have it.
-    good["secret"]["ETag"] = mock.ANY
     assert model(node, node.cluster.key, "before") == good and good["secret"]["SSEKMSKeyId"] == "team"
     relay.close()
 

@@ -12,6 +12,8 @@ import former
 import make_minio_fixtures as minio
 import pytest
 from answers import assert_same, contents
+from backup_pair import await_complete
+from backup_pair import status as backup_status
 from data_0e08512 import Facts, deliver_pending_events, stopped_cluster, unpack
 from kv import Kv
 from membership import admin, wait_for, wait_until_moved
@@ -20,8 +22,6 @@ from receivers import Webhook
 from site_pair import read, report
 from test_backup_commands import Clusters
 from test_backup_manual import write_profile
-from test_backup_stores import await_complete
-from test_backup_stores import status as backup_status
 from test_entry_history import kv
 from test_export import actions
 from test_healing import member
@@ -213,7 +213,7 @@ def test_an_exact_copy_and_an_archive_are_restored(backup: tuple[Clusters, Facts
 
 
 def test_a_backup_continues_with_its_pending_changes(backup: tuple[Clusters, Facts]) -> None:
-    clusters, _ = backup
+    clusters, facts = backup
     node = clusters.production
     node.start(wait="ready")
     assert len(backup_status(node)["buckets"]) == len(stored.BACKED_UP)
@@ -224,6 +224,13 @@ def test_a_backup_continues_with_its_pending_changes(backup: tuple[Clusters, Fac
     await_complete(node, len(stored.BACKED_UP))
     assert "has passed" in clusters.run(node, "test", "--all")
     assert read(clusters.backup.s3(), "exact", "pending") == b"pending"
+    # The new archive has the present state, and that of version 0.4.0 still has the past.
+    key = tuple(facts["key"])
+    clusters.run(node, "restore", "archived", "--as", "present", "--to", "latest")
+    assert read(node.s3(), "present", "pending") == b"pending"
+    assert_same(stored.current_objects(node, key, "present"), stored.current_objects(node, key, "archived"))
+    clusters.run(node, "restore", "archived", "--as", "past", "--to", facts["good"])
+    assert_same(stored.current_objects(node, key, "past"), facts["current"]["archived"])
 
 
 def test_a_salvage_export_is_loaded_into_a_new_cluster(new_cluster: NewCluster, tmp_path: pathlib.Path) -> None:

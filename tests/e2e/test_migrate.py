@@ -8,6 +8,8 @@ from typing import Any
 import pytest
 
 from answers import assert_same, attempt, contents, permissions
+from backup_pair import await_complete
+from backup_pair import status as backup_status
 from cluster import Node, until
 from content import MIB, data
 from make_minio_fixtures import FIXTURES, SIZES, pattern
@@ -16,8 +18,6 @@ from minio_server import BUCKETS, ROOT, Minio, Workload, s3_client, statement
 from replicas import PATIENCE_SECONDS, end_second
 from test_backup_commands import Clusters
 from test_backup_manual import write_profile
-from test_backup_stores import await_complete, settled_second
-from test_backup_stores import status as backup_status
 from test_salvage import UNSAFE_KEYS, salvage
 from test_takeover import EVERY_RELEASE, Takeover
 
@@ -175,7 +175,7 @@ def test_a_backup_becomes_complete_after_the_finish(new_cluster: Any, tmp_path: 
     migrate(new, "finish")
 
     await_complete(new, 1)
-    clusters.run(new, "restore", "photos", "--as", "restored", "--to", settled_second(new, ["photos"]))
+    clusters.run(new, "restore", "photos", "--as", "restored", "--to", clusters.proven_second(new))
     for seed, version in enumerate(ids):
         assert client(new).get_object(Bucket="restored", Key="a", VersionId=version)["Body"].read() == data(seed, 10)
 

@@ -7,7 +7,7 @@ use serde_json::json;
 
 use quorate_network::client::s3::{S3Client, S3Request};
 use quorate_network::client::{Credentials, Endpoint};
-use quorate_registry::backup::{BackupPlan, HISTORY_BUCKET, INVENTORY_BUCKET, backup_label};
+use quorate_registry::backup::{ARCHIVE_BUCKET, BackupPlan, HISTORY_BUCKET, backup_label};
 use quorate_simulation::entropy::Seed;
 use quorate_simulation::sites::{Client, REGION, Site};
 
@@ -106,9 +106,11 @@ impl<'a> Attacker<'a> {
     /// Sends a request straight to the backup.
     async fn strike_backup(&self, seed: Seed) {
         let copies = self.plan.copies.values().map(|it| it.bucket.as_str());
-        let bucket =
-            choose(seed.of("bucket"), copies.chain([INVENTORY_BUCKET, HISTORY_BUCKET]).collect())
-                .unwrap();
+        let bucket = choose(
+            seed.of("bucket"),
+            copies.chain([ARCHIVE_BUCKET, ARCHIVE_BUCKET, HISTORY_BUCKET]).collect(),
+        )
+        .unwrap();
         let victim = choose(seed.of("victim"), versions(&self.run.backup.client(0), bucket).await);
         let Some(victim) = victim else { return };
         let requests = vec![
@@ -156,9 +158,12 @@ impl<'a> Attacker<'a> {
             }
         }
         self.run.sleep(10).await;
-        if seed.of("manifest").happens(500) {
-            let forged = S3Request::new(Method::PUT, "m/manifest!!").bytes("ransom");
-            self.backup_client(INVENTORY_BUCKET).execute(forged).await.unwrap();
+        if seed.of("archive").happens(500) {
+            let client = self.backup_client(ARCHIVE_BUCKET);
+            for file in versions(&self.run.backup.client(0), ARCHIVE_BUCKET).await {
+                let forged = S3Request::new(Method::PUT, &file.key).bytes("ransom");
+                client.execute(forged).await.unwrap();
+            }
         }
         if seed.of("stop").happens(500) {
             drop(self.client.admin((Method::DELETE, "/v1/backup"), "").await);

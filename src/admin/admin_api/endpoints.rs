@@ -12,11 +12,12 @@ use http::{Method, StatusCode};
 use quorate_access::audit::trace::{TraceQuery, TraceReport};
 use quorate_registry::ExportFile;
 use quorate_registry::settings::RateLimitsChange;
-use quorate_sync::backup::{BackupStatus, RecordTestRequest, SetBackupRequest};
+use quorate_sync::backup::{BackupStatus, RecordTestRequest, SaveBackupRequest, SetBackupRequest};
 use quorate_sync::bucket_import::CancelReport;
 use quorate_sync::bucket_replication::{
     ReplicaVerification, ReplicationReport, ResyncRequest, VerifyReplicasRequest,
 };
+use quorate_sync::restore::{RestoreBackupRequest, RestoreStatus};
 use quorate_sync::sites::{
     AddSite, BucketPlacement, ConflictReport, CopiesReport, FailoverReport, FailoverRequest,
     SetPlacementRequest, SitesReport, SwitchReport, SwitchRequest, VerifyCopiesRequest,
@@ -37,7 +38,7 @@ use super::encryption::{
     RewrapReport, RewrapRequest,
 };
 use super::endpoint::{Body, Endpoint, Input, Operation, OptionalBody, Query, parameter_count};
-use super::export::{ExportRequest, RestoreReport, RestoreRequest};
+use super::export::{ExportRequest, RestoreReport, RestoreRequest, StartedRestore};
 use super::iam_import::{IamImportReport, IamImportRequest};
 use super::identity::{
     AccessKeyCreated, AccessKeyInfo, AccountInfo, CreateAccessKeyRequest, CreateGroupRequest,
@@ -352,6 +353,14 @@ endpoints! {
         STOP_BACKUP: DELETE "/v1/backup", () => NO_CONTENT ();
         /// Record the result of a test of the backup.
         RECORD_BACKUP_TEST: POST "/v1/backup/tests", Body<RecordTestRequest> => OK BackupStatus;
+        /// Save the pending changes to the archive now. The status shows when that is done.
+        SAVE_BACKUP: POST "/v1/backup/saves", Body<SaveBackupRequest> => OK BackupStatus;
+        /// List the restores from archives.
+        LIST_RESTORES: GET "/v1/backup/restores", () => OK Vec<RestoreStatus>;
+        /// Import settings from an archive, and start or continue the restores of buckets.
+        START_RESTORE: POST "/v1/backup/restores", Body<RestoreBackupRequest> => OK StartedRestore;
+        /// End the restore of a bucket, which keeps what it has.
+        CANCEL_RESTORE: DELETE "/v1/backup/restores/{bucket}", () => NO_CONTENT ();
     }
 
     "targets" {

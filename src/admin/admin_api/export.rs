@@ -38,3 +38,14 @@ pub struct RestoreReport {
     /// The effect on each entry of the export.
     pub entries: Vec<RestoredEntry>,
 }
+
+/// The start of a restore from an archive.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct StartedRestore {
+    /// The effect on the settings.
+    pub settings: RestoreReport,
+    /// The keys and users that were revoked after the restored time, and stay unusable.
+    pub withheld: Vec<String>,
+    /// The reason that such revocations are unknown; `null` if they are known.
+    pub doubt: Option<String>,
+}

@@ -64,7 +64,7 @@ pub use encryption::{
 pub use endpoint::{Body, Endpoint, Input, InputKind, Operation, OptionalBody, Query};
 pub(crate) use error::invalid;
 pub use error::{AdminError, ApiResult, ErrorKind};
-pub use export::{ExportRequest, RestoreReport, RestoreRequest};
+pub use export::{ExportRequest, RestoreReport, RestoreRequest, StartedRestore};
 pub use iam_import::{
     IamImportReport, IamImportRequest, ImportedGroup, ImportedKey, ImportedKind, ImportedPolicy,
     ImportedUser, RejectedEntity,

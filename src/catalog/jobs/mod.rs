@@ -26,6 +26,7 @@ mod entries;
 mod form;
 mod index;
 mod indexer;
+pub(crate) mod marks;
 mod pace;
 pub(crate) mod scan_ranges;
 mod totals;

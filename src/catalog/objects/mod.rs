@@ -18,6 +18,7 @@ mod list;
 mod location;
 mod placement;
 mod put;
+mod restore;
 mod settings;
 mod sloppy_bodies;
 mod transition;
@@ -33,6 +34,7 @@ pub use inspect::{
 pub use list::{ListEntry, ListObjects, ListPage};
 pub use location::{KeyLocation, ReplicaContents};
 pub use placement::{BodyPlacement, ExtentPlacement};
+pub use restore::RestoredPlace;
 pub use settings::ObjectSettingsChange;
 pub use transition::VersionTarget;
 

@@ -7,14 +7,14 @@ use anyhow::{Context as _, ensure};
 use http::Method;
 
 use quorate_admin::admin_api::{
-    AdminError, BucketInfo, CreateAccessKeyRequest, DeleteQuery, ErrorKind, SetAccessKeyRequest,
-    TargetRequest, endpoints,
+    AdminError, BucketInfo, CreateAccessKeyRequest, CreateKeyRequest, DeleteQuery, ErrorKind,
+    GrantRequest, SetAccessKeyRequest, TargetRequest, endpoints,
 };
 use quorate_macros::boxed;
 use quorate_network::client::outbound::read_body;
 use quorate_network::client::s3::{S3Client, S3Request};
 use quorate_network::xml::Xml;
-use quorate_registry::settings::KvMode;
+use quorate_registry::settings::{KvMode, Right};
 
 use crate::Environment;
 use crate::client::AdminClient;
@@ -276,6 +276,50 @@ impl Cluster {
         };
         let request = CreateAccessKeyRequest { for_account: true, settings, ..<_>::default() };
         self.create_key(account, &request).await
+    }
+
+    /// Returns an account and its key with all rights in `bucket`. If `owner` has no credential, as in a bucket
+    /// without an owner, that is a new account with a grant.
+    #[boxed]
+    pub(super) async fn borrow_access(
+        &self,
+        (owner, bucket): (&str, &str),
+        name: &str,
+    ) -> anyhow::Result<(String, AccessKey)> {
+        let borrowed = self.borrow_key(owner, name).await;
+        let is_orphan =
+            self.buckets().await?.iter().any(|it| it.name == bucket && it.owner_id == owner);
+        let borrowed =
+            if is_orphan { unless(ErrorKind::NotFound, borrowed)? } else { Some(borrowed?) };
+        if let Some(key) = borrowed {
+            return Ok((owner.to_owned(), key));
+        }
+        self.return_access(owner, name).await?;
+        let request = CreateKeyRequest {
+            name: name.to_owned(),
+            access_key_id: None,
+            secret_access_key: None,
+        };
+        let created = self.admin.call_verbatim(endpoints::CREATE_KEY, [], &request).await?;
+        let (id, grant) = (created.access_key_id, vec![Right::Read, Right::Write, Right::Owner]);
+        let request = GrantRequest { access_key_id: id.clone(), grant, revoke: Vec::new() };
+        self.admin.call(endpoints::CHANGE_GRANT, [bucket], &request).await?;
+        Ok((created.owner_id, AccessKey { id, secret: created.secret_access_key }))
+    }
+
+    /// Deletes the key or the account from [`Cluster::borrow_access`].
+    #[boxed]
+    pub(super) async fn return_access(&self, owner: &str, name: &str) -> anyhow::Result<()> {
+        if unless(ErrorKind::NotFound, self.delete_keys(owner, name).await)?.is_some() {
+            return Ok(());
+        }
+        for account in
+            self.admin.get(endpoints::LIST_ACCOUNTS).await?.iter().filter(|it| it.name == name)
+        {
+            let query = DeleteQuery { force: true };
+            self.admin.call(endpoints::DELETE_KEY, [&account.access_key_id], &query).await?;
+        }
+        Ok(())
     }
 
     /// Adds or updates a target, and returns its ARN.

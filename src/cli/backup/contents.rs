@@ -9,7 +9,7 @@ use quorate_admin::admin_api::{ErrorKind, endpoints};
 use quorate_base::types::Cut;
 use quorate_macros::boxed;
 use quorate_network::client::s3::{ArchiveArea, ListQuery, RemoteVersion, S3Client};
-use quorate_sync::backup::{ManifestBucket, START_KEY};
+use quorate_sync::archive::ManifestBucket;
 
 use crate::kv::history::History;
 use crate::kv::source::{RecordSource, Scan};
@@ -155,8 +155,9 @@ impl<'a> Contents<'a> {
             return Ok(created.is_some_and(|it| it / 1_000 <= time));
         }
         ensure!(!self.bucket.is_exact, "the file of --backup needs all variables of 'quorate env'");
+        // An archive of version 0.4.0 got this object first.
         let metadata = self.backup.s3(copy)?.archived(ArchiveArea::Metadata, Some(time));
-        Ok(metadata.head_object(START_KEY, None).await?.is_some())
+        Ok(metadata.head_object("start", None).await?.is_some())
     }
 
     pub(super) fn versions(self) -> anyhow::Result<Versions> {

@@ -2,33 +2,16 @@
 
 use anyhow::Context as _;
 use http::Method;
-use serde::{Deserialize, Serialize};
 
 use quorate_base::env::UnixMillis;
-use quorate_catalog::Succession;
 use quorate_macros::boxed;
 use quorate_network::client::s3::{RemoteVersion, S3Client, S3Request, XmlElement};
 use quorate_registry::settings::Tags;
-use quorate_registry::settings::lifecycle::{
-    DAY, LifecycleRule, LifecycleSubject, VersionPosition, is_expired,
-};
+use quorate_registry::settings::lifecycle::LifecycleRule;
+use quorate_sync::restore::{Expiry, ExpiryPreview};
 
 use super::cluster::{configure, read};
 use super::contents::{Selection, Versions};
-
-/// The number of keys that a preview names.
-const EXAMPLES_MAX: usize = 5;
-
-/// The objects that the paused rules of a bucket would remove. Locks are not considered.
-#[derive(Clone, Default, Serialize, Deserialize)]
-pub(super) struct Expiry {
-    /// The number of current objects.
-    pub(super) current: u64,
-    /// The number of noncurrent versions.
-    pub(super) noncurrent: u64,
-    pub(super) bytes: u64,
-    pub(super) examples: Vec<String>,
-}
 
 /// Reads the tags of a version only if a rule for its key depends on them.
 async fn tags_of(
@@ -54,30 +37,20 @@ pub(super) async fn preview(
     if rules.is_empty() {
         return Ok(None);
     }
-    let (mut expiry, mut succession) = (Expiry::default(), Succession::default());
+    let (mut expiry, mut preview) = (Expiry::default(), ExpiryPreview::new(rules, now));
     let mut versions = Versions::new(client.clone(), Selection::All);
     while let Some(version) = versions.next().await? {
-        let (key, written) = (&version.object.key, version.object.last_modified);
-        let rank = if version.is_latest {
-            succession = Succession::default();
-            succession.pass_current(written);
-            VersionPosition::Current
+        let tags = if version.is_delete_marker {
+            None
         } else {
-            succession.pass_noncurrent(written, None)
+            Some(tags_of(client, rules, &version).await?)
         };
-        if version.is_delete_marker {
-            continue;
-        }
-        let tags = tags_of(client, rules, &version).await?;
-        let subject =
-            LifecycleSubject { key, object: Some((version.object.size, &tags)), written, rank };
-        if is_expired(rules, &subject, now, DAY) {
-            *(if version.is_latest { &mut expiry.current } else { &mut expiry.noncurrent }) += 1;
-            expiry.bytes += version.object.size;
-            let is_new =
-                expiry.examples.len() < EXAMPLES_MAX && expiry.examples.last() != Some(key);
-            expiry.examples.extend(is_new.then(|| key.clone()));
-        }
+        let RemoteVersion { object, is_latest, .. } = &version;
+        preview.add(
+            &mut expiry,
+            (&object.key, object.last_modified, *is_latest),
+            tags.as_ref().map(|it| (object.size, it)),
+        );
     }
     Ok(Some(expiry))
 }

@@ -1,9 +1,9 @@
-//! The bucket in which a backup describes itself. The source can only add manifests to it.
+//! The bucket in which a backup at Quorate or MinIO describes itself. The source cannot write to it.
 //!
 //! | Key | Contents |
 //! |---|---|
 //! | `source` | The [`Source`] |
-//! | `m/manifest!!` | The source's [`Manifest`], with one version for each change |
+//! | `m/manifest!!` | The [`Manifest`] of version 0.4.0, with one version for each change |
 //! | `buckets/COPY` | The [`Coverage`] of a copy |
 //! | `restores/CLUSTER/BUCKET` | The [`Restoration`] that creates that bucket |
 //! | `exports/TIME` | The settings of a source that wrote no manifest |
@@ -20,12 +20,13 @@ use quorate_network::client::s3::{ArchiveArea, ListQuery, RemoteError, S3Client,
 use quorate_network::signature::dates;
 use quorate_registry::backup::INVENTORY_BUCKET;
 use quorate_registry::settings::{KvMode, Quota};
-use quorate_sync::backup::{MANIFEST_KEY, Manifest, ManifestBucket};
+use quorate_sync::archive::{Manifest, ManifestBucket};
+use quorate_sync::restore::Expiry;
 
 use super::cluster::{Cluster, Unreadable, read};
-use super::expiry::Expiry;
 use super::store::Store;
 
+const MANIFEST_KEY: &str = "manifest";
 const DAY_SECONDS: u64 = 86_400;
 
 /// The cluster that a backup belongs to.

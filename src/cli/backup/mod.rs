@@ -1,15 +1,21 @@
 //! The `quorate backup` commands. They are clients of a cluster and of its backup, which exchange all
-//! objects directly, through bucket replication and imports.
+//! objects directly. The cluster restores from an archive by itself. The command drives the restore of an
+//! exact copy, and of an archive of version 0.4.0.
 //!
 //! # Invariants
-//! 1. The cluster receives only keys that cannot erase the backup.
-//! 2. A command changes only buckets with reserved names, and buckets that it recorded in the inventory
-//!    before it created them.
-//! 3. The backup holds all progress, so repeating an interrupted command completes it.
+//! 1. At Quorate and MinIO, the cluster receives only keys that cannot erase the backup.
+//! 2. A command changes only buckets with reserved names, the bucket that the operator names, and buckets
+//!    that it recorded in the inventory before it created them.
+//! 3. Repeating an interrupted command completes it.
 
+mod archive;
+mod archive_restore;
+mod archive_test;
 mod backlog;
+mod browse;
 mod cluster;
 mod contents;
+mod copy_restore;
 mod expiry;
 mod inventory;
 mod obstacles;
@@ -42,30 +48,57 @@ use store::Store;
 
 #[derive(Subcommand, Debug)]
 pub(super) enum BackupCommand {
-    /// Back up buckets, settings, identities and keys to a store that an attacker here cannot erase
+    /// Back up buckets, settings, identities and keys to an S3 provider or another cluster
     Setup(setup::SetupArgs),
-    /// Show the backup of each bucket, and the last test (exit code 3 for a problem)
+    /// Show the backup of each bucket, the last test and the restores (exit code 3 for a problem)
     Status,
     /// Read the backup as a restore would, compare it with this cluster, and record the result
     Test(test::TestArgs),
     /// Restore buckets or a whole cluster from a backup, as they were at some time (exit code 3 if
-    /// the backup is incomplete)
+    /// the result may differ)
     Restore(restore::RestoreArgs),
-    /// Stop sending changes to the backup, which keeps its data
-    Stop,
+    /// End the restore of a bucket from an archive; the bucket keeps what it has
+    Cancel {
+        /// Name of the restored bucket
+        bucket: String,
+    },
+    /// List the buckets of an archive, or the versions and entries of one, without a cluster
+    List(browse::ListArgs),
+    /// Download one object or entry from an archive, without a cluster
+    Get(browse::GetArgs),
+    /// Save the pending changes, and stop the backup, which keeps its data
+    Stop(status::StopArgs),
+}
+
+/// The options that open a backup.
+#[derive(Args, Debug)]
+struct AccessArgs {
+    /// File with the variables of the backup: the AWS variables and BACKUP_BUCKET, the output of 'quorate env'
+    /// at another cluster, or the AWS variables of MinIO's root user
+    #[arg(long, value_name = "FILE")]
+    backup: PathBuf,
+    /// File whose first line is the passphrase of the backup [default: QUORATE_EXPORT_PASSPHRASE]
+    #[arg(long, value_name = "FILE")]
+    passphrase_file: Option<PathBuf>,
+}
+
+impl AccessArgs {
+    fn passphrase(&self) -> anyhow::Result<String> {
+        export::passphrase(self.passphrase_file.as_deref())?
+            .context("a backup needs a passphrase; pass --passphrase-file")
+    }
+
+    fn profile(&self, environment: &Environment) -> anyhow::Result<profile::Profile> {
+        profile::read(&self.backup, environment)
+            .with_context(|| format!("cannot use '{}'", self.backup.display()))
+    }
 }
 
 /// The options that select the cluster and its backup.
 #[derive(Args, Debug)]
 struct PairArgs {
-    /// File with the variables of the backup: the output of 'quorate env' there, or the AWS variables of
-    /// MinIO's root user
-    #[arg(long, value_name = "FILE")]
-    backup: PathBuf,
-    /// File whose first line is the passphrase of the settings and keys [default:
-    /// QUORATE_EXPORT_PASSPHRASE]
-    #[arg(long, value_name = "FILE")]
-    passphrase_file: Option<PathBuf>,
+    #[command(flatten)]
+    access: AccessArgs,
     /// URL of this cluster's S3 API; for a restore, the backup's nodes must reach it too
     #[arg(long, env = "AWS_ENDPOINT_URL", value_parser = value_parsers::text, value_name = "URL")]
     #[arg(default_value = "http://127.0.0.1:9000")]
@@ -83,13 +116,6 @@ struct PairArgs {
     ca_file: Option<PathBuf>,
 }
 
-impl PairArgs {
-    fn passphrase(&self) -> anyhow::Result<String> {
-        export::passphrase(self.passphrase_file.as_deref())?
-            .context("the settings and keys in a backup need a passphrase; pass --passphrase-file")
-    }
-}
-
 /// The cluster that the command runs against, and its backup.
 struct Pair {
     local: Cluster,
@@ -100,8 +126,7 @@ struct Pair {
 impl Pair {
     #[boxed]
     async fn connect(admin: AdminClient, args: &PairArgs) -> anyhow::Result<Self> {
-        let profile = profile::read(&args.backup, &admin.environment)
-            .with_context(|| format!("cannot use '{}'", args.backup.display()))?;
+        let profile = args.access.profile(&admin.environment)?;
         let addresses = Addresses {
             s3_url: args.endpoint.clone(),
             kv_url: args.kv_endpoint.clone(),
@@ -115,7 +140,7 @@ impl Pair {
             backup.cluster.as_ref().is_none_or(|it| it.id != local.id)
                 && backup.addresses.s3_url != local.addresses.s3_url,
             "'{}' selects this cluster itself; put the addresses of the backup into it",
-            args.backup.display()
+            args.access.backup.display()
         );
         let inventory = Inventory::new(&backup)?;
         Ok(Self { local, backup, inventory })
@@ -162,7 +187,10 @@ pub(super) async fn run(
         BackupCommand::Restore(args) => {
             restore::run(&Pair::connect(admin, &args.pair).await?, &args, output).await
         }
-        BackupCommand::Stop => status::stop(&admin, output).await,
+        BackupCommand::Cancel { bucket } => status::cancel(&admin, &bucket, output).await,
+        BackupCommand::List(args) => browse::list(&admin.environment, &args, output).await,
+        BackupCommand::Get(args) => browse::get(&admin.environment, &args).await,
+        BackupCommand::Stop(args) => status::stop(&admin, &args, output).await,
     }
 }
 

@@ -2,6 +2,7 @@
 //! them before it lifts it, and puts them back at the end.
 
 use http::Method;
+use serde_json::json;
 
 use quorate_admin::admin_api::{SetBucketRequest, endpoints};
 use quorate_macros::boxed;
@@ -19,7 +20,7 @@ struct Obstacle {
     absent: &'static str,
     /// The text that a document contains if it has an effect.
     effect: &'static str,
-    /// The document that has no effect, or `None` if the configuration can be deleted.
+    /// The document that has no effect, or `None` if it is deleted or closed.
     neutral: Option<&'static str>,
 }
 
@@ -49,6 +50,23 @@ const OBSTACLES: [Obstacle; 4] = [
 /// The order in which they return.
 const RETURN_ORDER: [&str; 4] = ["object-lock", "notification", "policy", "publicAccessBlock"];
 
+/// The start of the IDs of the statements in a [`closed_policy`].
+const CLOSED: &str = "QuorateRestoreInProgress";
+
+/// Returns the policy that stands in for one with a `Deny`. It admits only the root keys of `account`, which
+/// could remove any policy anyway.
+fn closed_policy(bucket: &str, account: &str) -> String {
+    let resources = [format!("arn:aws:s3:::{bucket}"), format!("arn:aws:s3:::{bucket}/*")];
+    let statements = [("Account", account), ("Type", "Account")].map(|(property, value)| {
+        json!({
+            "Sid": format!("{CLOSED}{property}"), "Effect": "Deny", "Principal": "*", "Action": "s3:*",
+            "Resource": resources,
+            "Condition": {"StringNotEquals": {format!("aws:Principal{property}"): value}},
+        })
+    });
+    json!({"Version": "2012-10-17", "Statement": statements}).to_string()
+}
+
 impl Pair {
     async fn set_quota(&self, bucket: &str, quota: Quota) -> anyhow::Result<()> {
         let (max_bytes, max_objects) = (quota.bytes.or(Some(0)), quota.objects.or(Some(0)));
@@ -66,6 +84,7 @@ impl Pair {
     pub(super) async fn lift_obstacles(
         &self,
         client: &S3Client,
+        account: &str,
         state: &mut Restoration,
     ) -> anyhow::Result<()> {
         for Obstacle { resource, absent, effect, neutral } in OBSTACLES {
@@ -74,11 +93,17 @@ impl Pair {
             }
             let request = |method| S3Request::bucket(method).query(resource, "");
             let stored = read(client, request(Method::GET), absent).await?;
-            let Some(document) = stored.filter(|it| it.contains(effect)) else { continue };
+            let Some(document) = stored.filter(|it| it.contains(effect) && !it.contains(CLOSED))
+            else {
+                continue;
+            };
             state.lifted.retain(|it| it.0 != resource);
             state.lifted.push((resource.to_owned(), document));
             self.inventory.set_restoration(&self.local, client.bucket(), state).await?;
             match neutral {
+                _ if resource == "policy" => {
+                    configure(client, resource, closed_policy(client.bucket(), account)).await?;
+                }
                 Some(document) => configure(client, resource, document.to_owned()).await?,
                 None => drop(client.execute(request(Method::DELETE)).await?),
             }

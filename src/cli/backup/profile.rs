@@ -23,6 +23,8 @@ pub(super) struct Profile {
     pub(super) admin: Option<AdminClient>,
     pub(super) addresses: Addresses,
     pub(super) owner: AccessKey,
+    /// The bucket of the archive, and the key for the cluster, if the backup is at any other provider.
+    pub(super) provided: Option<(String, AccessKey)>,
 }
 
 /// Returns the variables that `text` assigns. An error names the line, but never repeats its secrets.
@@ -57,12 +59,24 @@ pub(super) fn read(path: &Path, environment: &Environment) -> anyhow::Result<Pro
         optional("QUORATE_ADMIN_CA_FILE").map_or(Trust::System, |it| Trust::File(it.into()));
     let token = optional("QUORATE_ADMIN_TOKEN").map(Secret::new);
     // A file with any of Quorate's variables is not meant for MinIO.
-    let is_quorate = variables.keys().any(|it| it.starts_with("QUORATE_"));
+    let bucket = optional("BACKUP_BUCKET");
+    let is_quorate = bucket.is_none() && variables.keys().any(|it| it.starts_with("QUORATE_"));
     let address = |name| is_quorate.then(|| required(name)).transpose();
     let admin =
         address("QUORATE_ADMIN_URL")?.map(|url| AdminClient::with_trust(&url, token, &trust));
     let mut admin = admin.transpose()?;
     admin.iter_mut().for_each(|it| it.environment = environment.clone());
+    let owner = AccessKey {
+        id: required("AWS_ACCESS_KEY_ID")?,
+        secret: required("AWS_SECRET_ACCESS_KEY")?,
+    };
+    let sender = match (optional("BACKUP_ACCESS_KEY_ID"), optional("BACKUP_SECRET_ACCESS_KEY")) {
+        (None, None) => owner.clone(),
+        (Some(id), Some(secret)) if bucket.is_some() => AccessKey { id, secret },
+        _ => bail!(
+            "BACKUP_ACCESS_KEY_ID, BACKUP_SECRET_ACCESS_KEY and BACKUP_BUCKET need one another"
+        ),
+    };
     Ok(Profile {
         admin,
         addresses: Addresses {
@@ -72,10 +86,8 @@ pub(super) fn read(path: &Path, environment: &Environment) -> anyhow::Result<Pro
             region: optional("AWS_DEFAULT_REGION").unwrap_or_else(|| "us-east-1".to_owned()),
             ca_file: optional("AWS_CA_BUNDLE").map(PathBuf::from),
         },
-        owner: AccessKey {
-            id: required("AWS_ACCESS_KEY_ID")?,
-            secret: required("AWS_SECRET_ACCESS_KEY")?,
-        },
+        owner,
+        provided: bucket.map(|it| (it, sender)),
     })
 }
 

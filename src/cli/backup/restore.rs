@@ -2,53 +2,62 @@
 
 use std::fmt::Write as _;
 
-use anyhow::{Context as _, anyhow, bail, ensure};
+use anyhow::{Context as _, ensure};
 use clap::Args;
 use serde::Serialize;
 
-use quorate_admin::admin_api::{BucketInfo, DEFAULT_ACCOUNT, ErrorKind, endpoints};
-use quorate_base::types::{ByteCount, Cut, counted};
+use quorate_admin::admin_api::endpoints;
+use quorate_base::env::UnixMillis;
+use quorate_base::types::{ByteCount, Cut, counted, with_causes};
 use quorate_macros::boxed;
-use quorate_registry::backup::backup_label;
-use quorate_sync::backup::{Manifest, ManifestBucket};
-use quorate_sync::bucket_replication::ResyncRequest;
+use quorate_sync::archive::{Manifest, Snapshot};
+use quorate_sync::restore::{
+    Expiry, RestoreBackupRequest, RestoreMode, RestoreState, RestoreStatus, RestoredBucket,
+};
 
 use crate::report::{Exit, Report};
 use crate::restore::point_in_time;
 use crate::table::format_time;
-use crate::terminal::escape_lines;
+use crate::terminal::{escape, escape_lines};
 use crate::{OutputFormat, export};
 
-use super::cluster::{BucketShape, create_bucket, unless};
-use super::contents::{Contents, Survey};
-use super::expiry::{self, Expiry};
-use super::inventory::{Restoration, Step};
-use super::transfer::Transfer;
+use super::archive::{PATIENCE, PENDING, prompt_cut, save};
+use super::archive_restore::{doubts, follow};
+use super::copy_restore::{Job, Restore};
+use super::inventory::Step;
 use super::{Pair, PairArgs, show};
 
-/// The lag up to which the date of a change is trusted without asking, in seconds.
-const LAG_SECONDS_MAX: u64 = 10;
+/// The value of `--to` for the last saved state.
+const LATEST: &str = "latest";
 
 #[derive(Args, Debug)]
 pub(crate) struct RestoreArgs {
-    /// Bucket to restore without its settings [default: all buckets, with the settings, identities
-    /// and keys]
-    bucket: Option<String>,
-    /// Time to return to, such as "2 hours ago" or 2026-03-01T14:05:00Z; a time without an offset is
-    /// local
+    /// Bucket to restore [default: all buckets, with the identities and keys]
+    pub(super) bucket: Option<String>,
+    /// Time to return to, such as "2 hours ago" or 2026-03-01T14:05:00Z, or latest for the last saved state; a
+    /// time without an offset is local
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     to: String,
     /// Name of the restored bucket, which must not exist [default: the original name]
     #[arg(long = "as", value_name = "NAME", requires = "bucket")]
-    new_name: Option<String>,
-    /// Account that owns the restored bucket [default: the owner of the bucket with the original name,
-    /// or the root account]
+    pub(super) new_name: Option<String>,
+    /// Account that owns the restored bucket [default: its original owner]
     #[arg(long, requires = "bucket")]
-    account: Option<String>,
-    /// Count a change from before --to only if the backup had received it by this time [default: refuse
-    /// if that matters]
+    pub(super) account: Option<String>,
+    /// Restore only the keys that start with this text
+    #[arg(long, requires = "bucket")]
+    pub(super) prefix: Option<String>,
+    /// Bring the missing current objects and entries back into the existing bucket
+    #[arg(long, requires = "bucket", conflicts_with = "new_name")]
+    pub(super) in_place: bool,
+    /// With --in-place, also overwrite changed keys and delete later ones; with --as, accept that policies of
+    /// identities do not restrict the new name
+    #[arg(long)]
+    force: bool,
+    /// Count a change from before --to only if the backup had received it by this time [default: 10
+    /// seconds after --to]
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
-    arrived_by: Option<String>,
+    pub(super) arrived_by: Option<String>,
     /// Enable the lifecycle rules that a finished restore has paused
     #[arg(long, conflicts_with = "dry_run")]
     resume_lifecycle: bool,
@@ -59,31 +68,30 @@ pub(crate) struct RestoreArgs {
     pub(super) pair: PairArgs,
 }
 
-/// One bucket of a plan.
-#[derive(Serialize)]
-struct Job {
-    bucket: String,
-    #[serde(flatten)]
-    state: Restoration,
-    #[serde(flatten)]
-    survey: Survey,
-    #[serde(skip)]
-    source: ManifestBucket,
-}
-
 #[derive(Default, Serialize)]
 struct Summary {
     to: String,
     dry_run: bool,
     /// The time of the restored settings; `None` if only a bucket is restored.
     settings_from: Option<String>,
+    /// Whether single buckets get their settings, which a backup of version 0.4.0 cannot give them.
+    #[serde(skip)]
+    has_settings: bool,
     buckets: Vec<Job>,
+    /// The buckets from the archive.
+    archived: Vec<RestoreStatus>,
     /// The buckets and entries of the registry of which the backup has nothing from that time.
     without_backup: Vec<String>,
     /// The buckets whose copies were not known to be complete at that time.
     incomplete: Vec<String>,
     /// The time of the source's last report, if that was long before the time to restore.
     silent_since: Option<String>,
+    /// The other reasons why the result may differ from the state at that time.
+    doubts: Vec<String>,
+    /// The keys that were revoked later, and stay unusable.
+    withheld: Vec<String>,
+    /// The errors of the buckets that were not restored.
+    failed: Vec<String>,
 }
 
 fn render_jobs(summary: &Summary, verb: &str) -> String {
@@ -99,6 +107,32 @@ fn render_jobs(summary: &Summary, verb: &str) -> String {
             state.from
         );
     }
+    for it in &summary.archived {
+        let (time, items) = (
+            format_time(it.saved_unix_ms),
+            counted(
+                if it.state == RestoreState::Finished { it.compared } else { it.items },
+                "item",
+            ),
+        );
+        let _ = writeln!(
+            text,
+            "{verb} {}, saved at {time}, as bucket {}: {items}.",
+            it.from, it.bucket
+        );
+        if it.differences > 0 {
+            let _ = writeln!(
+                text,
+                "Warning: {} has {} from the backup:",
+                it.bucket,
+                counted(it.differences, "difference")
+            );
+            text.extend(it.examples.iter().map(|it| format!("  {}\n", escape(it))));
+        }
+    }
+    text.extend(summary.withheld.iter().map(|it| format!("Withheld: {}\n", escape(it))));
+    text.extend(summary.doubts.iter().map(|it| format!("Warning: {}.\n", escape(it))));
+    text.extend(summary.failed.iter().map(|it| format!("FAILED {}\n", escape(it))));
     if let Some(time) = &summary.silent_since {
         let _ = writeln!(
             text,
@@ -120,15 +154,17 @@ fn render_jobs(summary: &Summary, verb: &str) -> String {
 fn render(summary: &Summary) -> String {
     let (to, verb) = (&summary.to, if summary.dry_run { "Would restore" } else { "Restored" });
     let mut text = render_jobs(summary, verb);
-    for job in &summary.buckets {
-        let Some(Expiry { current, noncurrent, bytes, examples }) = &job.state.expiry else {
+    let copies = summary.buckets.iter().map(|it| (&it.bucket, &it.state.expiry));
+    for (bucket, expiry) in copies.chain(summary.archived.iter().map(|it| (&it.bucket, &it.expiry)))
+    {
+        let Some(Expiry { current, noncurrent, bytes, examples }) = expiry else {
             continue;
         };
         let _ = writeln!(
             text,
             "The paused lifecycle rules of {} would remove {} and {} ({}) at once{}{}.\n\
              Next: to enable them, repeat the command with --to '{to}' --resume-lifecycle",
-            job.bucket,
+            bucket,
             counted(*current, "current object"),
             counted(*noncurrent, "noncurrent version"),
             ByteCount(*bytes),
@@ -141,233 +177,236 @@ fn render(summary: &Summary) -> String {
         (false, Some(_)) => {
             "Next: replace exposed keys, and run 'quorate backup setup'\n".to_owned()
         }
+        (false, None) if summary.buckets.is_empty() || summary.has_settings => String::new(),
         (false, None) => "The bucket's other settings were not restored.\n".to_owned(),
     };
     escape_lines(&text).to_string()
 }
 
-struct Restore<'a> {
-    pair: &'a Pair,
-    args: &'a RestoreArgs,
-    cut: Cut,
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    Check,
+    Apply,
 }
 
-impl Restore<'_> {
-    fn contents<'c>(&'c self, bucket: &'c ManifestBucket, state: &Restoration) -> Contents<'c> {
-        Contents {
-            backup: &self.pair.backup,
-            bucket,
-            cut: Cut { time: state.to, arrived_by: state.arrived_by },
+/// The backup at the time to restore.
+struct Past {
+    cut: Cut,
+    manifest: Manifest,
+    /// The commit, unless version 0.4.0 wrote the backup of that time.
+    snapshot: Option<Snapshot>,
+    /// The last commit, if it is another one.
+    later: Option<Snapshot>,
+    /// The reason that later revocations of keys may be unknown.
+    doubt: Option<String>,
+}
+
+impl RestoreArgs {
+    async fn cut(&self, pair: &Pair) -> anyhow::Result<Option<Cut>> {
+        let parse = |text: &str| point_in_time::parse_at(text, pair.now());
+        let time = Some(self.to.as_str()).filter(|it| *it != LATEST).map(parse).transpose()?;
+        let arrived_by = self.arrived_by.as_deref().map(parse).transpose()?;
+        ensure!(time.is_some() || arrived_by.is_none(), "--arrived-by needs a time for --to");
+        // The state at the end of the current second is not known yet.
+        if time == Some(pair.now()) {
+            pair.local.addresses.environment.clock.sleep(std::time::Duration::from_secs(1)).await;
         }
+        Ok(time
+            .map(prompt_cut)
+            .map(|it| Cut { arrived_by: arrived_by.unwrap_or(it.arrived_by), ..it }))
     }
 
-    /// Returns the state of a new restore, or of the interrupted one that has created `bucket`.
     #[boxed]
-    async fn state_of(
-        &self,
-        from: &str,
-        bucket: Option<&BucketInfo>,
-    ) -> anyhow::Result<Restoration> {
-        let Cut { time: to, arrived_by } = self.cut;
-        let new = Restoration { from: from.to_owned(), to, arrived_by, ..Restoration::default() };
-        let Some(bucket) = bucket else { return Ok(new) };
-        let earlier = self.earlier_restore(bucket).await?.filter(|it| it.from == from);
-        let earlier = earlier.with_context(|| {
-            format!("bucket {} exists; restore beside it with '{from} --as NAME'", bucket.name)
-        })?;
-        if earlier.id.is_none() {
-            return Ok(new);
+    async fn past(&self, pair: &Pair) -> anyhow::Result<Past> {
+        let (cut, passphrase) = (self.cut(pair).await?, self.pair.access.passphrase()?);
+        // Only a later commit shows that an earlier one was still complete.
+        let status = pair.local.admin.get(endpoints::GET_BACKUP).await?;
+        if status.destination.is_some()
+            && cut.is_some_and(|it| status.saved_unix_ms < Some((it.time + 3) * 1_000))
+        {
+            save(&pair.local.admin, PENDING, Some(PATIENCE)).await?;
         }
-        ensure!(
-            earlier.copy.is_some() || earlier.step == Step::Finished,
-            "bucket {} is from an unfinished restore of an earlier release; finish it with that release, \
-             or delete the bucket",
-            bucket.name
-        );
-        ensure!(
-            earlier.to == to
-                && (self.args.arrived_by.is_none() || earlier.arrived_by == arrived_by),
-            "bucket {} is from a restore to another time; resume it with only --to '{}', or restore \
-             beside it with '{from} --as NAME'",
-            bucket.name,
-            format_time(earlier.to * 1_000)
-        );
-        Ok(earlier)
+        let history = pair.backup.history().await?;
+        let snapshot = match self.resumed(pair).await? {
+            Some(time) => history.until(time).open(&passphrase, None).await?,
+            None => history.open(&passphrase, cut).await?,
+        };
+        let is_last = history.names().next_back() == snapshot.as_ref().map(|it| &it.name);
+        let later = if is_last { Ok(None) } else { history.open(&passphrase, None).await };
+        let (later, doubt) = match later {
+            Err(error) if error.is_transient() => return Err(error.into()),
+            Err(error) => (None, Some(error.to_string())),
+            Ok(Some(later)) if snapshot.is_none() => {
+                (Some(later), Some("the backup is from version 0.4.0".to_owned()))
+            }
+            Ok(later) => {
+                let doubt = later.as_ref().and_then(|it| it.doubts.first().cloned());
+                (later, doubt)
+            }
+        };
+        let cut = cut.or(snapshot.as_ref().map(|it| prompt_cut(it.name.time.0 / 1_000)));
+        let cut =
+            cut.context("the backup has no archive; for one of version 0.4.0, --to needs a time")?;
+        let manifest = match &snapshot {
+            Some(it) => Some(Manifest::read(&it.provider, &it.commit).await?),
+            None if pair.backup.provided.is_some() => None,
+            None => pair.inventory.manifest(Some(cut.time)).await?,
+        };
+        let to = format_time(cut.time * 1_000);
+        let missing = || {
+            format!(
+                "the backup has nothing from {to}; it starts at its setup, and ends with its retention"
+            )
+        };
+        Ok(Past { cut, manifest: manifest.with_context(missing)?, snapshot, later, doubt })
     }
 
-    /// Returns the job for one bucket, or the reason that the backup does not have it.
+    /// Returns the time of the commit that `latest` meant when the restore began, since that causes new ones.
+    async fn resumed(&self, pair: &Pair) -> anyhow::Result<Option<UnixMillis>> {
+        if self.to != LATEST {
+            return Ok(None);
+        }
+        let mut restores = pair.local.admin.get(endpoints::LIST_RESTORES).await?.into_iter();
+        let name = self.new_name.as_ref().or(self.bucket.as_ref());
+        let own = restores.find(|it| {
+            name.is_none_or(|name| *name == it.bucket)
+                && (it.state != RestoreState::Finished || self.resume_lifecycle)
+        });
+        Ok(own.map(|it| UnixMillis(it.saved_unix_ms)))
+    }
+
+    fn request(
+        &self,
+        past: &Past,
+        buckets: &[RestoredBucket],
+        stage: Stage,
+    ) -> anyhow::Result<RestoreBackupRequest> {
+        Ok(RestoreBackupRequest {
+            passphrase: self.pair.access.passphrase()?,
+            later_commit: past.later.as_ref().map(|it| it.name.to_string()),
+            buckets: buckets.to_vec(),
+            with_settings: self.bucket.is_none(),
+            account: self.account.clone(),
+            prefix: self.prefix.clone().unwrap_or_default(),
+            mode: match (self.in_place, self.force) {
+                (false, _) => RestoreMode::New,
+                (true, false) => RestoreMode::InPlace,
+                (true, true) => RestoreMode::Overwrite,
+            },
+            force: self.force,
+            resume_lifecycle: self.resume_lifecycle,
+            dry_run: stage == Stage::Check,
+            ..RestoreBackupRequest::default()
+        })
+    }
+}
+
+impl Past {
+    /// Fills `summary` with the plan, and returns the buckets that come from the archive.
     #[boxed]
     async fn plan(
         &self,
-        from: &str,
-        source: &ManifestBucket,
-        existing: &[BucketInfo],
-    ) -> anyhow::Result<Result<Job, String>> {
-        let coverage = self.pair.inventory.coverage(&source.copy).await?;
-        let earliest = coverage.map_or(0, |it| it.earliest(self.pair.now()));
-        if self.cut.time < earliest {
-            return Ok(Err(format!("its backup starts at {}", format_time(earliest * 1_000))));
+        restore: &Restore<'_>,
+        summary: &mut Summary,
+    ) -> anyhow::Result<Vec<RestoredBucket>> {
+        let (Restore { pair, args, .. }, export) = (restore, &self.manifest.export);
+        let mut names = Vec::from_iter(args.bucket.as_deref());
+        if args.bucket.is_none() {
+            names.extend(export.contents.iter().filter_map(|it| it.strip_prefix("bucket ")));
+            summary.settings_from = Some(format_time(export.created_unix_ms));
         }
-        let bucket = self.args.new_name.as_deref().unwrap_or(from).to_owned();
-        let mut state = self.state_of(from, existing.iter().find(|it| it.name == bucket)).await?;
-        state.copy = Some((source.copy.clone(), source.is_exact));
-        let contents = self.contents(source, &state);
-        if !contents.exists().await? {
-            return Ok(Err(format!(
-                "its copy {} is missing, or is newer than that time",
-                source.copy
-            )));
+        let mut archived = Vec::new();
+        for bucket in self
+            .snapshot
+            .iter()
+            .flat_map(|it| &it.commit.buckets)
+            .filter(|it| names.contains(&it.name.as_str()))
+        {
+            let (from, into) =
+                (bucket.name.clone(), args.new_name.clone().unwrap_or_else(|| bucket.name.clone()));
+            let saved_unix_ms = self.snapshot.as_ref().map_or(0, |it| it.name.time.0);
+            summary.archived.push(RestoreStatus {
+                bucket: into.clone(),
+                from: from.clone(),
+                saved_unix_ms,
+                items: bucket.items,
+                ..<_>::default()
+            });
+            archived.push(RestoredBucket { from, into });
         }
-        let survey = contents.versions()?.survey().await?;
-        if survey.late > 0 && self.args.arrived_by.is_none() && state.id.is_none() {
-            bail!(
-                "the backup of {from} received {} from before that time only later, until {}; either \
-                 replication lagged, or an attacker forged the dates\n\
-                 Next: add --arrived-by with that time to trust them, or with a time before the attack",
-                counted(survey.late, "change"),
-                format_time(survey.last_arrival * 1_000)
-            );
-        }
-        Ok(Ok(Job { bucket, state, survey, source: source.clone() }))
-    }
-
-    /// Returns the restore that has created `bucket`. One that stopped before it could record the ID
-    /// has stored nothing yet.
-    #[boxed]
-    async fn earlier_restore(&self, bucket: &BucketInfo) -> anyhow::Result<Option<Restoration>> {
-        let Pair { local, inventory, .. } = self.pair;
-        let Some(earlier) = inventory.restoration(local, &bucket.name).await? else {
-            return Ok(None);
-        };
-        let is_own = match earlier.id {
-            Some(id) => id == bucket.id,
-            None => {
-                let details =
-                    local.admin.json(endpoints::GET_BUCKET.operation, &[&bucket.name]).await?;
-                details["holds"]["objects"] == 0
-            }
-        };
-        Ok(is_own.then_some(earlier))
-    }
-
-    #[boxed]
-    async fn plan_all(&self, manifest: &Manifest, summary: &mut Summary) -> anyhow::Result<()> {
-        let existing = self.pair.local.buckets().await?;
-        if let Some(name) = &self.args.bucket {
-            let source = manifest.buckets.get(name);
-            let source = source
-                .with_context(|| format!("the backup has no bucket '{name}' from that time"))?;
-            let job = self.plan(name, source, &existing).await?;
-            summary
-                .buckets
-                .push(job.map_err(|cause| anyhow!("cannot restore bucket {name}: {cause}"))?);
-            return Ok(());
-        }
-        for entry in &manifest.export.contents {
-            let Some(name) = entry.strip_prefix("bucket ") else { continue };
-            let job = match manifest.buckets.get(name) {
-                Some(source) => self.plan(name, source, &existing).await?.ok(),
-                None => None,
+        names.retain(|name| archived.iter().all(|it| it.from != *name));
+        (summary.buckets, summary.without_backup) = restore.plan_all(&self.manifest, names).await?;
+        summary
+            .without_backup
+            .extend(export.omitted.iter().filter(|_| args.bucket.is_none()).cloned());
+        if !summary.buckets.is_empty() {
+            let later = match &self.later {
+                Some(it) if self.snapshot.is_some() => {
+                    Manifest::read(&it.provider, &it.commit).await.ok()
+                }
+                _ => pair.inventory.latest_manifest().await?,
             };
-            summary.without_backup.extend(job.is_none().then(|| entry.clone()));
-            summary.buckets.extend(job);
+            summary.incomplete = restore
+                .incomplete(&summary.buckets, &later.map(|it| it.buckets).unwrap_or_default())
+                .await?;
         }
-        summary.without_backup.extend(manifest.export.omitted.iter().cloned());
-        summary.settings_from = Some(format_time(manifest.export.created_unix_ms));
-        Ok(())
+        let is_outdated = self.manifest.renewed_by.is_some_and(|it| it < self.cut.time);
+        summary.silent_since = is_outdated.then(|| format_time(export.created_unix_ms));
+        if let Some(snapshot) = &self.snapshot {
+            let (time, parts) = (
+                Some(self.cut.time).filter(|_| args.to != LATEST),
+                (args.bucket.is_none(), !summary.buckets.is_empty()),
+            );
+            summary.doubts = doubts(snapshot, time, &archived, parts);
+        }
+        let doubt = self.doubt.iter().filter(|_| args.bucket.is_none());
+        summary
+            .doubts
+            .extend(doubt.map(|it| format!("keys that were revoked later may work again: {it}")));
+        Ok(archived)
     }
 
-    /// Returns the buckets whose copies were incomplete or lagged at that time. A cut link is reported
-    /// only by a later manifest, or by the source itself.
+    /// Imports the settings and starts the restores of `archived`, or only checks and shows that.
     #[boxed]
-    async fn incomplete(&self, jobs: &[Job]) -> anyhow::Result<Vec<String>> {
-        let status = self.pair.local.admin.get(endpoints::GET_BACKUP).await?;
-        let later =
-            self.pair.inventory.latest_manifest().await?.map(|it| it.buckets).unwrap_or_default();
-        let has_lagged = |source: &ManifestBucket| {
-            let reported = later
-                .values()
-                .chain([source])
-                .filter(|it| it.copy == source.copy)
-                .map(|it| &it.gaps);
-            let local = status.buckets.iter().filter(|it| it.copy.as_ref() == Some(&source.copy));
-            reported.chain(local.map(|it| &it.gaps)).any(|it| it.contains(self.cut.time))
-        };
-        let incomplete = jobs.iter().filter(|it| !it.source.is_complete || has_lagged(&it.source));
-        Ok(incomplete.map(|it| it.state.from.clone()).collect())
-    }
-
-    #[boxed]
-    async fn owner_of(&self, job: &Job) -> anyhow::Result<String> {
-        let buckets = self.pair.local.buckets().await?;
-        let owner = |name: &str| Some(buckets.iter().find(|it| it.name == name)?.owner_id.clone());
-        let owner = owner(&job.bucket).or(self.args.account.clone()).or(owner(&job.state.from));
-        Ok(owner.unwrap_or_else(|| DEFAULT_ACCOUNT.to_owned()))
-    }
-
-    async fn record(&self, job: &mut Job, step: Step) -> anyhow::Result<()> {
-        job.state.step = step;
-        self.pair.inventory.set_restoration(&self.pair.local, &job.bucket, &job.state).await
-    }
-
-    #[boxed]
-    async fn advance(&self, transfer: &Transfer<'_>, job: &mut Job) -> anyhow::Result<()> {
-        let (pair, ManifestBucket { kv, is_versioned, has_lock, .. }) =
-            (self.pair, job.source.clone());
-        let client = pair.local.addresses.s3(transfer.key, &job.bucket)?;
-        if job.state.id.is_none() {
-            if self.args.bucket.is_some() {
-                create_bucket(&client, BucketShape { kv, is_versioned, has_lock }).await?;
+    async fn start(
+        &self,
+        restore: &Restore<'_>,
+        archived: &[RestoredBucket],
+        summary: &mut Summary,
+        stage: Stage,
+    ) -> anyhow::Result<()> {
+        let (Restore { pair, args, .. }, dry_run) = (restore, stage == Stage::Check);
+        let has_settings = args.bucket.is_none() && !args.resume_lifecycle;
+        let single =
+            summary.buckets.iter().filter(|_| args.bucket.is_some() && self.snapshot.is_some());
+        let copies = Vec::from_iter(
+            single
+                .map(|it| RestoredBucket { from: it.state.from.clone(), into: it.bucket.clone() }),
+        );
+        let settings = match &self.snapshot {
+            _ if !has_settings && archived.is_empty() && copies.is_empty() => return Ok(()),
+            Some(snapshot) => {
+                let request =
+                    RestoreBackupRequest { copies, ..args.request(self, archived, stage)? };
+                let started = pair.start_restore(snapshot, request).await?;
+                summary.withheld = started.withheld;
+                summary.doubts.extend(started.doubt.filter(|_| dry_run));
+                started.settings
             }
-            let bucket = pair.local.buckets().await?.into_iter().find(|it| it.name == job.bucket);
-            let bucket = bucket.context("the bucket was not created")?;
-            (job.state.id, job.state.quota) = (Some(bucket.id), bucket.quota);
-            self.record(job, Step::Planned).await?;
-        }
-        pair.lift_obstacles(&client, &mut job.state).await?;
-        if job.state.step == Step::Planned {
-            let copied = transfer.copy_objects().await?;
-            show(&format!("{}: copied and verified {}.", job.bucket, counted(copied, "version")));
-            self.record(job, Step::Copied).await?;
-        }
-        transfer.disconnect().await?;
-        let entries = transfer.copy_entries().await?;
-        show(&format!("{}: verified {}.", job.bucket, counted(entries, "key-value key")));
-        if self.args.bucket.is_none() {
-            let now = pair.local.addresses.environment.clock.wall();
-            job.state.expiry = expiry::preview(&client, &job.source.expiry, now).await?;
-        }
-        pair.return_obstacles(&client, &job.state).await?;
-        // Replicas are not replicated onward, so this cluster's own backup would miss them.
-        let status = pair.local.admin.get(endpoints::GET_BACKUP).await?;
-        if status.buckets.iter().any(|it| it.bucket == job.bucket && it.is_exact) {
-            let request = ResyncRequest { target: Some(backup_label(&job.bucket)) };
-            let resync =
-                pair.local.admin.call(endpoints::RESYNC_REPLICATION, [&job.bucket], &request);
-            unless(ErrorKind::NotFound, resync.await)?;
+            None => {
+                let (plan, request) = pair
+                    .preview(self.manifest.export.clone(), args.pair.access.passphrase()?)
+                    .await?;
+                if !dry_run {
+                    pair.local.admin.call(endpoints::IMPORT_CLUSTER, [], &request).await?;
+                }
+                plan
+            }
+        };
+        if dry_run && has_settings {
+            show(export::render_entries(&settings).trim_end());
         }
         Ok(())
-    }
-
-    #[boxed]
-    async fn restore(&self, job: &mut Job) -> anyhow::Result<()> {
-        let (pair, into, source) = (self.pair, job.bucket.clone(), job.source.clone());
-        let (owner, loan) = (self.owner_of(job).await?, backup_label(&format!("{into}/restore")));
-        let key = pair.local.borrow_key(&owner, &loan).await?;
-        let transfer =
-            Transfer { pair, contents: self.contents(&source, &job.state), into: &into, key: &key };
-        let result = match job.state.step {
-            Step::Finished => {
-                job.state.expiry = None;
-                expiry::resume(&pair.local.addresses.s3(&key, &into)?, &source.expiry).await
-            }
-            _ => self.advance(&transfer, job).await,
-        };
-        // A failed restore must leave neither a rule nor a key behind.
-        let released = [transfer.disconnect().await, pair.local.delete_keys(&owner, &loan).await];
-        result?;
-        released.into_iter().collect::<anyhow::Result<()>>()?;
-        self.record(job, Step::Finished).await
     }
 }
 
@@ -377,36 +416,31 @@ pub(super) async fn run(
     args: &RestoreArgs,
     output: OutputFormat,
 ) -> anyhow::Result<Report> {
-    let parse = |text: &str| point_in_time::parse_at(text, pair.now());
-    let (time, arrived_by) = (parse(&args.to)?, args.arrived_by.as_deref().map(parse).transpose()?);
-    // The state at the end of the current second is not known yet.
-    if time == pair.now() {
-        pair.local.addresses.environment.clock.sleep(std::time::Duration::from_secs(1)).await;
-    }
-    let cut = Cut { time, arrived_by: arrived_by.unwrap_or(time + LAG_SECONDS_MAX) };
-    let (restore, to) = (Restore { pair, args, cut }, format_time(time * 1_000));
-    let manifest = pair.inventory.manifest(Some(time)).await?.with_context(|| {
-        format!(
-            "the backup has nothing from {to}; it starts at its setup, and ends with its retention"
-        )
-    })?;
-    let mut summary = Summary { to: to.clone(), dry_run: args.dry_run, ..Summary::default() };
-    restore.plan_all(&manifest, &mut summary).await?;
-    summary.incomplete = restore.incomplete(&summary.buckets).await?;
-    let is_outdated = manifest.renewed_by.is_some_and(|it| it < time);
-    summary.silent_since = is_outdated.then(|| format_time(manifest.export.created_unix_ms));
+    let past = args.past(pair).await?;
+    let to = if args.to == LATEST { LATEST.to_owned() } else { format_time(past.cut.time * 1_000) };
+    let (restore, mut summary) = (
+        Restore {
+            pair,
+            args,
+            cut: past.cut,
+            has_settings: args.bucket.is_none() || past.snapshot.is_some(),
+        },
+        Summary {
+            to: to.clone(),
+            dry_run: args.dry_run,
+            has_settings: past.snapshot.is_some(),
+            ..<_>::default()
+        },
+    );
+    let archived = past.plan(&restore, &mut summary).await?;
     let is_open = |job: &Job| job.state.step != Step::Finished;
-    let has_preview = summary.buckets.iter().any(|it| it.state.expiry.is_some());
+    let has_preview =
+        !archived.is_empty() || summary.buckets.iter().any(|it| it.state.expiry.is_some());
     ensure!(
         !args.resume_lifecycle || (has_preview && !summary.buckets.iter().any(is_open)),
         "--resume-lifecycle needs a finished restore that has shown what its paused rules would remove"
     );
-    let mut import = None;
-    if args.bucket.is_none() && !args.resume_lifecycle {
-        let (plan, request) = pair.preview(manifest.export, args.pair.passphrase()?).await?;
-        show(export::render_entries(&plan).trim_end());
-        import = Some(request);
-    }
+    past.start(&restore, &archived, &mut summary, Stage::Check).await?;
     if !args.dry_run {
         let resume = format!("repeat the command with --to '{to}'");
         show(&format!(
@@ -416,18 +450,34 @@ pub(super) async fn run(
         for job in summary.buckets.iter_mut().filter(|it| it.state.step == Step::Planned) {
             restore.record(job, Step::Planned).await?;
         }
-        if let Some(request) = &import {
-            pair.local.admin.call(endpoints::IMPORT_CLUSTER, [], request).await?;
+        past.start(&restore, &archived, &mut summary, Stage::Apply).await?;
+        if !archived.is_empty() && !args.resume_lifecycle {
+            show("The cluster restores the archived buckets, even if this command ends.");
         }
         let is_due =
             |it: &&mut Job| is_open(it) || (args.resume_lifecycle && it.state.expiry.is_some());
         for job in summary.buckets.iter_mut().filter(is_due) {
             let failure = format!("cannot restore bucket {} (to resume, {resume})", job.bucket);
-            restore.restore(job).await.context(failure)?;
+            let result = restore.restore(job).await.context(failure);
+            summary.failed.extend(result.err().map(|it| with_causes(it.as_ref())));
+        }
+        summary.buckets.retain(|it| !is_open(it));
+        if !archived.is_empty() {
+            summary.archived = follow(pair, &archived).await?;
+            let is_empty = summary.archived.iter().all(|it| it.compared == 0);
+            let unmatched = args.prefix.iter().filter(|_| is_empty);
+            summary
+                .doubts
+                .extend(unmatched.map(|it| format!("no key started with {it:?} at that time")));
         }
     }
-    let is_complete =
-        summary.without_backup.is_empty() && summary.incomplete.is_empty() && !is_outdated;
-    let exit = if is_complete { Exit::Ok } else { Exit::Warn };
+    let warnings = [&summary.without_backup, &summary.incomplete, &summary.doubts];
+    let is_exact = warnings.iter().all(|it| it.is_empty())
+        && summary.archived.iter().all(|it| it.differences == 0);
+    let exit = match is_exact && summary.silent_since.is_none() {
+        _ if !summary.failed.is_empty() => Exit::Failed,
+        true => Exit::Ok,
+        false => Exit::Warn,
+    };
     Ok(Report::formatted(output, &summary, render)?.exit(exit))
 }

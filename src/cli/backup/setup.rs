@@ -1,9 +1,9 @@
 //! The `quorate backup setup` command, which prepares the backup and gives the cluster its plan.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
-use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use clap::Args;
 use serde::Serialize;
 
@@ -13,25 +13,25 @@ use quorate_macros::boxed;
 use quorate_network::xml::Xml;
 use quorate_registry::backup::{COPY_PREFIX, HISTORY_BUCKET, INVENTORY_BUCKET, backup_label};
 use quorate_registry::settings::KvMode;
+use quorate_sync::archive::{ArchiveError, Manifest};
 use quorate_sync::backup::{BackupState, BackupStatus, ExistingCopy, SetBackupRequest};
 use quorate_sync::bucket_replication::exact::ENTRY_HISTORY_TAG;
 
 use crate::OutputFormat;
+use crate::bucket::parse_byte_limit;
 use crate::report::{Exit, Report};
 use crate::table::{Table, format_time};
 use crate::terminal::escape;
 
-use super::cluster::{BucketShape, configure, create_bucket, unless};
+use super::archive::{PATIENCE, PENDING, POLL_INTERVAL, PROGRESS_INTERVAL, save};
+use super::cluster::{AccessKey, BucketShape, configure, create_bucket, unless};
 use super::inventory::{Coverage, Source, Step};
+use super::status::describe_exposure;
 use super::{Pair, PairArgs, show};
 
 const RETENTION_DAYS_DEFAULT: u32 = 30;
 /// The number of copies that get the name of their source. The sender's policy must list them.
 const NAMED_COPIES_MAX: usize = 48;
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
-/// The time for which the command waits while all unfinished copies fail.
-const PATIENCE: Duration = Duration::from_secs(12);
 
 #[derive(Args, Debug)]
 pub(crate) struct SetupArgs {
@@ -41,7 +41,12 @@ pub(crate) struct SetupArgs {
     /// retention, or 30]
     #[arg(long, value_name = "DAYS", value_parser = clap::value_parser!(u32).range(1..=36_500))]
     retention_days: Option<u32>,
-    /// Change the passphrase, or shorten the retention although that deletes history
+    /// Limit of the uploads to the archive per second, such as 2MiB, or none [default: the current limit, or
+    /// none]
+    #[arg(long, value_name = "BYTES", value_parser = parse_byte_limit)]
+    bandwidth: Option<u64>,
+    /// Change the passphrase, which uploads everything again, or shorten the retention although that deletes
+    /// history
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -69,6 +74,10 @@ struct Summary {
     omitted: Vec<String>,
     /// The copies that receive no changes.
     unused: Vec<String>,
+    /// The reason that the cluster's key can erase the archive.
+    erasable: Option<String>,
+    /// The steps that are left to the operator.
+    remarks: Vec<String>,
 }
 
 fn render(summary: &Summary) -> String {
@@ -90,6 +99,8 @@ fn render(summary: &Summary) -> String {
             escape(copy)
         );
     }
+    text.extend(summary.remarks.iter().map(|it| format!("{it}\n")));
+    text.extend(summary.erasable.as_deref().map(describe_exposure));
     text + "Keep the passphrase and the file of --backup away from this cluster. A restore needs both.\n\
             Next: run 'quorate backup test' regularly\n"
 }
@@ -101,6 +112,8 @@ struct Setup<'a> {
     buckets: Vec<BucketInfo>,
     /// The records of the backup's copies.
     coverages: Vec<(String, Coverage)>,
+    /// The cluster's backup before this command.
+    before: BackupStatus,
 }
 
 impl Setup<'_> {
@@ -121,16 +134,32 @@ impl Setup<'_> {
         Ok(Some(own.copy.unwrap_or((own.from, true))))
     }
 
+    /// Returns whether this cluster has restored a bucket from an archive under its own name.
+    fn has_restored(&self) -> bool {
+        self.before.restores.iter().any(|it| it.bucket == it.from)
+    }
+
+    /// Returns the source of a backup without an inventory.
+    fn provided_source(&self) -> Source {
+        let id = self.pair.backup.provided_id();
+        let current = self.before.retention_days.filter(|_| self.before.id == id);
+        let retention_days = self.args.retention_days.or(current).unwrap_or(RETENTION_DAYS_DEFAULT);
+        Source { id, cluster: self.pair.local.id.clone(), since: 0, retention_days }
+    }
+
     /// Returns the new record of the source, unless the backup belongs to another cluster.
     #[boxed]
     async fn source(&self) -> anyhow::Result<Source> {
         let Pair { local, inventory, .. } = self.pair;
+        if self.pair.backup.provided.is_some() {
+            return Ok(self.provided_source());
+        }
         let (old, cluster) = (inventory.source().await?, local.id.clone());
         let first = self.coverages.first().map(|it| &it.1.source);
         if let Some(other) =
             old.as_ref().map(|it| &it.cluster).or(first).filter(|it| **it != cluster)
         {
-            let mut is_successor = false;
+            let mut is_successor = self.has_restored();
             for bucket in &self.buckets {
                 is_successor |= self.restored_copy(bucket).await?.is_some();
             }
@@ -149,7 +178,7 @@ impl Setup<'_> {
             retention_days: retention_days.unwrap_or(RETENTION_DAYS_DEFAULT),
         };
         let Some(old) = old else { return Ok(new) };
-        let default = retention_days.filter(|_| self.args.buckets.is_empty());
+        let default = retention_days;
         let kept =
             Coverage { since: old.since, retention_days: old.retention_days, ..<_>::default() };
         let since = if default > Some(old.retention_days) {
@@ -168,7 +197,12 @@ impl Setup<'_> {
     /// Refuses a retention that deletes history, and a mistyped passphrase, which only a restore would
     /// otherwise notice.
     #[boxed]
-    async fn check(&self, passphrase: &str, copies: &[ExistingCopy]) -> anyhow::Result<()> {
+    async fn check(
+        &self,
+        passphrase: &str,
+        source: &Source,
+        copies: &[ExistingCopy],
+    ) -> anyhow::Result<()> {
         for (copy, old) in &self.coverages {
             let is_changed = self.args.buckets.is_empty()
                 || copies.iter().any(|it| it.copy == *copy && self.is_named(&it.bucket));
@@ -180,10 +214,38 @@ impl Setup<'_> {
                 old.retention_days
             );
         }
-        let Some(manifest) = self.pair.inventory.latest_manifest().await? else { return Ok(()) };
-        let opened = self.pair.preview(manifest.export, passphrase.to_owned()).await;
+        let (days, old) = (
+            source.retention_days,
+            self.before.retention_days.filter(|_| self.before.id == source.id),
+        );
+        ensure!(
+            Some(days) >= old,
+            "a retention of {days} instead of {} days deletes the older history of the archive; confirm with --force",
+            old.unwrap_or(0)
+        );
         let failure =
             "the passphrase does not open the backup's last settings; to change it, add --force";
+        let snapshot = match self.pair.backup.history().await?.open(passphrase, None).await {
+            Err(ArchiveError::Passphrase) => bail!(failure),
+            Err(error) if error.is_transient() => return Err(error.into()),
+            opened => opened.ok().flatten(),
+        };
+        if let Some(snapshot) = snapshot {
+            let owner = Manifest::read(&snapshot.provider, &snapshot.commit)
+                .await
+                .map(|it| it.export.cluster_id);
+            let other = owner.ok().filter(|it| {
+                *it != source.cluster && self.pair.backup.provided.is_some() && !self.has_restored()
+            });
+            return other.map_or(Ok(()), |it| Err(anyhow!("the backup holds the buckets of cluster {it}; restore it, or use another bucket")));
+        }
+        let manifest = if self.pair.backup.provided.is_none() {
+            self.pair.inventory.latest_manifest().await?
+        } else {
+            None
+        };
+        let Some(manifest) = manifest else { return Ok(()) };
+        let opened = self.pair.preview(manifest.export, passphrase.to_owned()).await;
         unless(ErrorKind::Invalid, opened)?.map(drop).context(failure)
     }
 
@@ -195,13 +257,16 @@ impl Setup<'_> {
         status: &BackupStatus,
         free: &mut usize,
     ) -> anyhow::Result<Option<(String, bool)>> {
-        let current = status.buckets.iter().find(|it| it.bucket == bucket.name);
+        if self.pair.backup.cluster.is_none() {
+            return Ok(None);
+        }
+        let current = status.buckets.iter().find(|it| it.bucket == bucket.name && it.is_exact);
         let current = current.and_then(|it| Some((it.copy.clone()?, it.is_exact)));
         // The source must not gain access to other buckets of the backup by naming them.
         let is_recorded = |copy: &str| self.coverages.iter().any(|it| it.0 == copy);
         let current =
             current.filter(|(copy, _)| copy.starts_with(COPY_PREFIX) || is_recorded(copy));
-        if let Some(known) = current.or(self.restored_copy(bucket).await?) {
+        if let Some(known) = current.or(self.restored_copy(bucket).await?.filter(|it| it.1)) {
             return Ok(Some(known));
         }
         let (Pair { local, backup, .. }, name) = (self.pair, &bucket.name);
@@ -265,11 +330,23 @@ impl Setup<'_> {
         Ok(())
     }
 
+    /// Creates the buckets of the backup, and returns the key for the cluster.
+    async fn admit(&self, source: &Source, named: &[&ExistingCopy]) -> anyhow::Result<AccessKey> {
+        let backup = &self.pair.backup;
+        if let Some((_, key)) = &backup.provided {
+            return backup.create_archive().await.map(|()| key.clone());
+        }
+        let named_copies = Vec::from_iter(named.iter().map(|it| it.copy.clone()));
+        self.prepare(source, named).await?;
+        backup.create_archive().await?;
+        backup.put_user(INVENTORY_BUCKET, backup.sender_statements(&named_copies)).await
+    }
+
     /// Prepares the backup, and returns the record of the source after the cluster has its plan.
     #[boxed]
     async fn start(&self, passphrase: String) -> anyhow::Result<Source> {
         let (Pair { local, backup, .. }, source) = (self.pair, self.source().await?);
-        let mut status = local.admin.get(endpoints::GET_BACKUP).await?;
+        let mut status = self.before.clone();
         status.buckets.retain(|_| status.id == source.id);
         let earlier =
             if status.destination.is_some() { status.chosen.clone() } else { Some(Vec::new()) };
@@ -293,15 +370,13 @@ impl Setup<'_> {
             }));
         }
         if !self.args.force {
-            self.check(&passphrase, &copies).await?;
+            self.check(&passphrase, &source, &copies).await?;
         }
         let named: Vec<_> = copies
             .iter()
             .filter(|it| it.copy == it.bucket && !it.copy.starts_with(COPY_PREFIX))
             .collect();
-        self.prepare(&source, &named).await?;
-        let named: Vec<_> = named.iter().map(|it| it.copy.clone()).collect();
-        let key = backup.put_user(INVENTORY_BUCKET, backup.sender_statements(&named)).await?;
+        let key = self.admit(&source, &named).await?;
         let request = SetBackupRequest {
             id: source.id.clone(),
             url: backup.addresses.s3_url.clone(),
@@ -310,6 +385,9 @@ impl Setup<'_> {
             secret_access_key: key.secret,
             ca_pem: backup.addresses.ca_pem()?,
             accepts_exact: backup.cluster.is_some(),
+            archive_bucket: backup.provided.as_ref().map(|it| it.0.clone()),
+            retention_days: Some(source.retention_days),
+            bandwidth: self.args.bandwidth.or(self.before.bandwidth).filter(|it| *it > 0),
             passphrase,
             chosen,
             copies,
@@ -317,42 +395,26 @@ impl Setup<'_> {
         local.admin.call(endpoints::SET_BACKUP, [], &request).await.map(|_| source)
     }
 
-    /// Returns whether the backup's manifest calls all complete copies complete.
-    async fn is_described(&self, status: &BackupStatus) -> anyhow::Result<bool> {
-        let Some(manifest) = self.pair.inventory.latest_manifest().await? else { return Ok(false) };
-        let mut complete = status.buckets.iter().filter(|it| it.state == BackupState::Complete);
-        Ok(status.settings_unix_ms.is_some()
-            && complete.all(|it| manifest.buckets.get(&it.bucket).is_some_and(|it| it.is_complete)))
-    }
-
-    /// Waits until every copy is complete or keeps failing.
+    /// Waits until every bucket is complete or keeps failing, and the archive says so.
     #[boxed]
     async fn wait(&self) -> anyhow::Result<BackupStatus> {
         let (admin, clock) = (&self.pair.local.admin, &self.pair.local.addresses.environment.clock);
         let [mut advanced, mut shown] = [clock.monotonic(); 2];
         loop {
-            let (mut status, now) = (admin.get(endpoints::GET_BACKUP).await?, clock.monotonic());
+            let (status, now) = (admin.get(endpoints::GET_BACKUP).await?, clock.monotonic());
             ensure!(status.destination.is_some(), "the backup was stopped");
-            let count = |state| status.buckets.iter().filter(|it| it.state == state).count();
-            let (copying, complete) = (count(BackupState::Copying), count(BackupState::Complete));
-            if copying > 0 {
+            let count = |state| {
+                status.buckets.iter().filter(|it| it.state.without_following() == state).count()
+            };
+            let complete = count(BackupState::Complete);
+            if count(BackupState::Copying) > 0 {
                 advanced = now;
             }
-            if complete == status.buckets.len() && self.is_described(&status).await? {
-                return Ok(status);
-            }
-            if now.since(advanced) >= PATIENCE {
-                if !self.is_described(&status).await? {
-                    status
-                        .settings_problem
-                        .get_or_insert("the backup has no current manifest".to_owned());
-                }
-                return Ok(status);
+            if complete == status.buckets.len() || now.since(advanced) >= PATIENCE {
+                break;
             }
             if now.since(shown) >= PROGRESS_INTERVAL {
-                let states = admin.get(endpoints::REPLICATION).await?.replications;
-                let own = states.iter().filter(|it| it.target == backup_label(&it.bucket));
-                let pending: u64 = own.map(|it| it.pending).sum();
+                let pending: u64 = status.buckets.iter().map(|it| it.pending).sum();
                 show(&format!(
                     "Complete buckets: {complete} of {}. Pending changes: {pending}.",
                     status.buckets.len()
@@ -361,24 +423,65 @@ impl Setup<'_> {
             }
             clock.sleep(POLL_INTERVAL).await;
         }
+        let (mut status, is_saved) = save(admin, PENDING, None).await?;
+        if !is_saved {
+            status.settings_problem.get_or_insert("the backup has not saved them".to_owned());
+        }
+        Ok(status)
+    }
+
+    /// Adds the operator's steps for the archive, and returns the time of its first commit.
+    #[boxed]
+    async fn finish_archive(&self, source: &Source, summary: &mut Summary) -> anyhow::Result<u64> {
+        summary.remarks.extend(self.pair.backup.expire_deleted_files(source.retention_days).await?);
+        let history = self.pair.backup.history().await?;
+        let Some(last) = history.names().next_back() else { return Ok(0) };
+        let earlier = BTreeSet::from_iter(
+            history.names().map(|it| &it.lineage).filter(|it| **it != last.lineage),
+        );
+        summary.remarks.extend(earlier.into_iter().map(|it| {
+            format!("The earlier history in archive/*/{}/ has no source now. Delete it when you no longer need it.", escape(it))
+        }));
+        let first = history
+            .names()
+            .find(|it| it.lineage == last.lineage)
+            .map_or(0, |it| it.time.0 / 1_000 + 1);
+        Ok(Coverage { since: first, retention_days: source.retention_days, ..<_>::default() }
+            .earliest(self.pair.now()))
     }
 
     #[boxed]
     async fn finish(&self, source: &Source, status: BackupStatus) -> anyhow::Result<Summary> {
-        let mut summary =
-            Summary { omitted: status.settings_problem.into_iter().collect(), ..<_>::default() };
+        let mut summary = Summary {
+            omitted: status.settings_problem.into_iter().collect(),
+            erasable: status.erasable,
+            ..<_>::default()
+        };
+        let archived_since = self.finish_archive(source, &mut summary).await?;
         let is_used =
             |copy: &String| status.buckets.iter().any(|it| it.copy.as_ref() == Some(copy));
         summary.unused =
             self.coverages.iter().map(|it| it.0.clone()).filter(|it| !is_used(it)).collect();
         for state in status.buckets {
-            let Some(copy) = state.copy.filter(|_| state.state == BackupState::Complete) else {
+            let Some(copy) =
+                state.copy.filter(|_| state.state.without_following() == BackupState::Complete)
+            else {
                 summary.failed.push(Failure {
                     bucket: state.bucket,
                     error: state.problem.unwrap_or_default(),
                 });
                 continue;
             };
+            if !state.is_exact {
+                let (retention_days, earliest_unix_ms) =
+                    (source.retention_days, archived_since * 1_000);
+                summary.protected.push(Protected {
+                    bucket: state.bucket,
+                    retention_days,
+                    earliest_unix_ms,
+                });
+                continue;
+            }
             let days = self.args.retention_days.filter(|_| self.is_named(&state.bucket));
             let coverage = self.pair.retain(source, &copy, days).await?;
             let earliest = coverage.earliest(self.pair.now()).max(coverage.filled.unwrap_or(0));
@@ -389,7 +492,10 @@ impl Setup<'_> {
                 earliest_unix_ms: earliest * 1_000,
             });
         }
-        self.pair.retain_shared(source).await.map(|()| summary)
+        if self.pair.backup.provided.is_none() {
+            self.pair.retain_shared(source).await?;
+        }
+        Ok(summary)
     }
 }
 
@@ -399,7 +505,7 @@ pub(super) async fn run(
     args: &SetupArgs,
     output: OutputFormat,
 ) -> anyhow::Result<Report> {
-    let passphrase = args.pair.passphrase()?;
+    let passphrase = args.pair.access.passphrase()?;
     // An unusable passphrase must stop the command before it changes anything.
     let request = ExportRequest { passphrase: Some(passphrase.clone()) };
     pair.local.admin.call_verbatim(endpoints::EXPORT_CLUSTER, [], &request).await?;
@@ -408,7 +514,15 @@ pub(super) async fn run(
         let is_known = buckets.iter().any(|it| it.name == *name);
         ensure!(is_known, "bucket '{name}' does not exist; see 'quorate bucket list'");
     }
-    let setup = Setup { pair, args, buckets, coverages: pair.inventory.coverages().await? };
+    let coverages =
+        if pair.backup.provided.is_none() { pair.inventory.coverages().await? } else { Vec::new() };
+    let setup = Setup {
+        pair,
+        args,
+        buckets,
+        coverages,
+        before: pair.local.admin.get(endpoints::GET_BACKUP).await?,
+    };
     let source = setup.start(passphrase).await?;
     show("Waiting for the copies. After an interruption, repeat the command.");
     let summary = setup.finish(&source, setup.wait().await?).await?;

@@ -8,12 +8,13 @@ use quorate_admin::admin_api::{
     CreateAccessKeyRequest, CreateUserRequest, DeleteQuery, ErrorKind, InlinePolicy, PolicyChanges,
     SetAccessKeyRequest, SetUserRequest, endpoints,
 };
+use quorate_base::codec::Md5;
 use quorate_base::env::{Entropy as _, OsEntropy};
 use quorate_macros::boxed;
 use quorate_minio::admin_cipher::encrypt_request;
 use quorate_network::client::outbound::read_body;
 use quorate_network::client::s3::{S3Client, S3Request};
-use quorate_registry::backup::{ARCHIVE_PREFIX, EXACT_PREFIX, INVENTORY_BUCKET};
+use quorate_registry::backup::{ARCHIVE_BUCKET, EXACT_PREFIX, INVENTORY_BUCKET};
 
 use super::cluster::{AccessKey, Addresses, Cluster, unless};
 use super::profile::Profile;
@@ -27,6 +28,8 @@ pub(super) struct Store {
     pub(super) owner: AccessKey,
     /// The admin API of a Quorate cluster. Any other store has that of MinIO.
     pub(super) cluster: Option<Cluster>,
+    /// The bucket of the archive and the cluster's key, if the store is used through S3 alone.
+    pub(super) provided: Option<(String, AccessKey)>,
 }
 
 fn allow<'a>(actions: &[&str], buckets: impl Iterator<Item = &'a str>) -> Json {
@@ -42,33 +45,41 @@ pub(super) fn reader_statements(bucket: &str) -> Vec<Json> {
 
 impl Store {
     pub(super) async fn connect(
-        Profile { admin, addresses, owner }: Profile,
+        Profile { admin, addresses, owner, provided }: Profile,
     ) -> anyhow::Result<Self> {
         let cluster = match admin {
             Some(admin) => Some(Cluster::connect(admin, addresses.clone()).await?),
             None => None,
         };
-        Ok(Self { addresses, owner, cluster })
+        Ok(Self { addresses, owner, cluster, provided })
     }
 
     pub(super) fn s3(&self, bucket: &str) -> anyhow::Result<S3Client> {
         self.addresses.s3(&self.owner, bucket)
     }
 
+    /// Returns the identity of a backup that has no inventory to record one.
+    pub(super) fn provided_id(&self) -> String {
+        hex::encode(Md5::of(
+            format!("{} {}", self.addresses.s3_url, self.archive_bucket()).as_bytes(),
+        ))
+    }
+
+    pub(super) fn archive_bucket(&self) -> &str {
+        self.provided.as_ref().map_or(ARCHIVE_BUCKET, |it| &it.0)
+    }
+
     /// Returns the statements of the source's user. It can add to the history, but not shorten it.
     /// `named` are the exact copies that have the names of their sources.
     pub(super) fn sender_statements(&self, named: &[String]) -> Vec<Json> {
-        let [archives, exact] = [ARCHIVE_PREFIX, EXACT_PREFIX].map(|it| format!("{it}*"));
-        let created = || [archives.as_str(), exact.as_str()].into_iter();
+        let exact = format!("{EXACT_PREFIX}*");
+        let created = || [ARCHIVE_BUCKET, exact.as_str()].into_iter();
         let named = || named.iter().map(String::as_str);
         let reads = ["s3:List*", "s3:GetObject*", "s3:GetBucketObjectLockConfiguration"];
         let locks = ["s3:PutObjectRetention", "s3:PutObjectLegalHold"];
         let creation =
             ["s3:CreateBucket", "s3:PutBucketVersioning", "s3:PutBucketObjectLockConfiguration"];
-        let writes =
-            ["s3:PutObject", "s3:PutObjectTagging", "s3:DeleteObject", "s3:AbortMultipartUpload"];
-        let (everything, manifest) =
-            ("arn:aws:s3:::*", format!("arn:aws:s3:::{INVENTORY_BUCKET}/m/*"));
+        let (writes, everything) = (["s3:PutObject", "s3:DeleteObject"], "arn:aws:s3:::*");
         let replication = ["s3:Replicate*", "kv:ListKeys", "kv:Replicate"];
         // MinIO replaces a version if a PUT names its ID.
         let names_version = json!({"StringLike": {"s3:versionid": "?*"}});
@@ -77,10 +88,9 @@ impl Store {
         });
         vec![
             json!({"Effect": "Deny", "Action": "s3:DeleteObjectVersion", "Resource": everything}),
-            json!({"Effect": "Allow", "Action": "s3:PutObject", "Resource": manifest}),
             allow(&[&reads[..], &locks].concat(), named().chain(created())),
             allow(&creation, created()),
-            allow(&writes, [archives.as_str()].into_iter()),
+            allow(&writes, [ARCHIVE_BUCKET].into_iter()),
             match self.cluster {
                 Some(_) => allow(&replication, named().chain([exact.as_str()])),
                 None => replacement,
@@ -109,8 +119,8 @@ impl Store {
         let error = read_body(response.into_body(), ERROR_BYTES_MAX).await.unwrap_or_default();
         let error: Json = serde_json::from_slice(&error).unwrap_or_default();
         bail!(
-            "the backup answered {operation} with {status} {}; it must be MinIO with the key of an \
-             administrator, or the file must have all variables of 'quorate env'",
+            "the backup answered {operation} with {status} {}; unless it is MinIO with the key of an \
+             administrator, the file needs BACKUP_BUCKET, or all variables of 'quorate env'",
             error["Message"]
         )
     }

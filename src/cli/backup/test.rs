@@ -17,17 +17,24 @@ use quorate_base::types::{ByteCount, Cut, counted, with_causes};
 use quorate_macros::boxed;
 use quorate_network::client::s3::{RemoteHead, S3Client, S3Request};
 use quorate_registry::backup::backup_label;
-use quorate_sync::backup::{BackupStatus, ManifestBucket, RecordTestRequest};
+use quorate_sync::archive::{ArchiveError, Manifest, ManifestBucket, Snapshot};
+use quorate_sync::backup::{BackupStatus, RecordTestRequest};
 use quorate_sync::bucket_replication::VerifyReplicasRequest;
+use quorate_sync::restore::RestoreBackupRequest;
 
 use crate::report::{Exit, Report};
 use crate::table::Table;
 use crate::terminal::escape;
 use crate::{OutputFormat, replication};
 
+use super::archive::{COMPARED, PENDING, save};
+use super::archive_test::ArchiveTest;
 use super::contents::Contents;
+use super::inventory::Source;
 use super::{Pair, PairArgs, show};
 
+/// The number of damaged files that a test reports to the cluster, which finds missing ones by itself.
+const DAMAGED_MAX: usize = 500;
 const CONCURRENT_READS: usize = 8;
 /// The number of versions that a full test reads before it lists more.
 const BATCH_VERSIONS: usize = 1_000;
@@ -46,11 +53,11 @@ pub(crate) struct TestArgs {
 
 /// The data that was read from one copy.
 #[derive(Default, Serialize)]
-struct Tested {
+pub(super) struct Tested {
     bucket: String,
-    versions: u64,
-    entries: u64,
-    bytes: u64,
+    pub(super) versions: u64,
+    pub(super) entries: u64,
+    pub(super) bytes: u64,
     /// The number of versions that only a client's key can decrypt.
     skipped: u64,
 }
@@ -59,6 +66,10 @@ struct Tested {
 struct Summary {
     buckets: Vec<Tested>,
     failures: Vec<String>,
+    /// The files of the archive that are missing or damaged.
+    damaged: Vec<String>,
+    #[serde(skip)]
+    retention_days: Option<u32>,
     /// Whether this cluster is the source of the backup, and has recorded the result.
     is_recorded: bool,
 }
@@ -199,33 +210,123 @@ async fn compare(
     own.and_then(|it| it.last_error.or(it.erasable)).map_or(Ok(()), |error| Err(anyhow!(error)))
 }
 
+/// Tests the archived buckets, and has the cluster read the archive as a restore would.
+#[boxed]
+async fn examine_archive(
+    pair: &Pair,
+    args: &TestArgs,
+    snapshot: &Snapshot,
+    summary: &mut Summary,
+) -> anyhow::Result<()> {
+    let mut test = ArchiveTest::new(snapshot).await?;
+    summary
+        .failures
+        .extend(test.damaged.first().map(|it| format!("the archive's file {it} is missing")));
+    for bucket in &snapshot.commit.buckets {
+        show(&format!("Testing the backup of {}.", bucket.name));
+        let mut tested = Tested { bucket: bucket.name.clone(), ..Tested::default() };
+        let result = Box::pin(test.test_bucket(
+            bucket,
+            Some(args.sample).filter(|_| !args.all),
+            &mut tested,
+        ))
+        .await;
+        summary.failures.extend(
+            result.err().map(|it| format!("{}: {}", bucket.name, with_causes(it.as_ref()))),
+        );
+        summary.buckets.push(tested);
+    }
+    summary.damaged.extend(test.damaged);
+    summary.failures.extend(snapshot.doubts.iter().cloned());
+    let passphrase = args.pair.access.passphrase()?;
+    let request =
+        RestoreBackupRequest { passphrase, with_settings: true, dry_run: true, ..<_>::default() };
+    pair.start_restore(snapshot, request).await.map(drop)
+}
+
+/// Returns the last manifest, after it has tested the archive.
+#[boxed]
+async fn last_manifest(
+    pair: &Pair,
+    args: &TestArgs,
+    summary: &mut Summary,
+) -> anyhow::Result<(Manifest, Option<Snapshot>)> {
+    let passphrase = args.pair.access.passphrase()?;
+    if let Some(snapshot) = pair.backup.history().await?.open(&passphrase, None).await? {
+        let manifest = Manifest::read(&snapshot.provider, &snapshot.commit).await;
+        if let Err(ArchiveError::Damaged(path)) = &manifest {
+            summary.damaged.push(path.clone());
+        }
+        examine_archive(pair, args, &snapshot, summary).await?;
+        return Ok((manifest?, Some(snapshot)));
+    }
+    let manifest =
+        if pair.backup.provided.is_none() { pair.inventory.manifest(None).await? } else { None };
+    let manifest = manifest.context("the backup is empty")?;
+    pair.preview(manifest.export.clone(), passphrase).await.context("cannot open the settings")?;
+    Ok((manifest, None))
+}
+
 #[boxed]
 async fn examine(
     pair: &Pair,
     args: &TestArgs,
-    status: &BackupStatus,
+    mut status: BackupStatus,
     summary: &mut Summary,
 ) -> anyhow::Result<()> {
-    let source = pair.inventory.source().await?;
+    let source = if pair.backup.provided.is_none() { pair.inventory.source().await? } else { None };
     // A cluster whose backup was wiped is still its source.
-    summary.is_recorded = status.destination.is_some()
-        && source.as_ref().is_none_or(|it| it.cluster == pair.local.id);
-    let Some(manifest) = pair.inventory.manifest(None).await? else { bail!("the backup is empty") };
+    summary.is_recorded &= match pair.backup.provided {
+        Some(_) => status.id == pair.backup.provided_id(),
+        None => source.as_ref().is_none_or(|it| it.cluster == pair.local.id),
+    };
+    if summary.is_recorded {
+        (status, _) = save(&pair.local.admin, PENDING, None).await?;
+    } else {
+        status = BackupStatus::default();
+    }
+    let (manifest, snapshot) = last_manifest(pair, args, summary).await?;
     summary
         .failures
         .extend(manifest.export.omitted.iter().map(|it| format!("the backup lacks the {it}")));
-    let opened = pair.preview(manifest.export, args.pair.passphrase()?).await;
-    opened.context("cannot open the settings")?;
-    let local = || status.buckets.iter().filter(|_| summary.is_recorded);
-    let mut failures: Vec<String> =
-        status.settings_problem.iter().map(|it| format!("settings: {it}")).collect();
-    for it in local().filter(|it| !manifest.buckets.contains_key(&it.bucket)) {
-        failures.push(format!(
+    let is_archived =
+        |name: &str| snapshot.as_ref().is_some_and(|it| it.commit.bucket(name).is_some());
+    for it in status
+        .buckets
+        .iter()
+        .filter(|it| !manifest.buckets.contains_key(&it.bucket) && !is_archived(&it.bucket))
+    {
+        summary.failures.push(format!(
             "{}: {}",
             it.bucket,
             it.problem.as_deref().unwrap_or("it has no copy yet")
         ));
     }
+    examine_copies(pair, args, (&manifest, &status, source.as_ref()), summary).await;
+    if summary.is_recorded && summary.failures.is_empty() {
+        show("Comparing the cluster with the archive.");
+        (status, _) = save(&pair.local.admin, COMPARED, None).await?;
+        let archived = status.buckets.iter().filter(|it| !it.is_exact);
+        summary.failures.extend(
+            archived.filter_map(|it| Some(format!("{}: {}", it.bucket, it.problem.as_ref()?))),
+        );
+        if let Some(source) = source.filter(|_| status.retention_days.is_none()) {
+            summary.retention_days = Some(source.retention_days);
+            pair.backup.expire_deleted_files(source.retention_days).await?;
+        }
+    }
+    summary.failures.extend(status.settings_problem.iter().map(|it| format!("settings: {it}")));
+    Ok(())
+}
+
+#[boxed]
+async fn examine_copies(
+    pair: &Pair,
+    args: &TestArgs,
+    (manifest, status, source): (&Manifest, &BackupStatus, Option<&Source>),
+    summary: &mut Summary,
+) {
+    let (local, mut failures) = (|| status.buckets.iter(), Vec::new());
     for (name, bucket) in manifest.buckets.iter() {
         show(&format!("Testing the backup of {name}."));
         let cut = Cut { time: pair.now(), arrived_by: pair.now() };
@@ -236,7 +337,7 @@ async fn examine(
             known.and_then(|it| it.problem.clone()).map_or(Ok(()), |it| Err(anyhow!(it)))?;
             ensure!(contents.exists().await?, "its copy {} is missing or was emptied", bucket.copy);
             tested.read(contents, Some(args.sample).filter(|_| !args.all)).await?;
-            if let Some(source) = source.as_ref().filter(|_| known.is_some()) {
+            if let Some(source) = source.filter(|_| known.is_some()) {
                 compare(pair, name, bucket, args).await?;
                 pair.retain(source, &bucket.copy, None).await?;
             }
@@ -249,7 +350,6 @@ async fn examine(
         summary.buckets.push(tested);
     }
     summary.failures.extend(failures);
-    Ok(())
 }
 
 #[boxed]
@@ -259,10 +359,10 @@ pub(super) async fn run(
     output: OutputFormat,
 ) -> anyhow::Result<Report> {
     // A missing passphrase says nothing about the backup.
-    args.pair.passphrase()?;
+    args.pair.access.passphrase()?;
     let status = pair.local.admin.get(endpoints::GET_BACKUP).await?;
     let mut summary = Summary { is_recorded: status.destination.is_some(), ..Summary::default() };
-    let result = examine(pair, args, &status, &mut summary).await;
+    let result = examine(pair, args, status, &mut summary).await;
     summary.failures.extend(result.err().map(|it| with_causes(it.as_ref())));
     if summary.is_recorded {
         let test = RecordTestRequest {
@@ -270,6 +370,8 @@ pub(super) async fn run(
             items: summary.buckets.iter().map(|it| it.versions + it.entries).sum(),
             bytes: summary.buckets.iter().map(|it| it.bytes).sum(),
             failure: summary.failures.first().cloned(),
+            damaged: summary.damaged.iter().take(DAMAGED_MAX).cloned().collect(),
+            retention_days: summary.retention_days,
         };
         pair.local.admin.call(endpoints::RECORD_BACKUP_TEST, [], &test).await?;
     }

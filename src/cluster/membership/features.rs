@@ -40,4 +40,6 @@ features! {
     SharedAttachments = 16,
     /// The request for the digests of partitions. The previous release would reject it.
     DigestComparison = 16,
+    /// The archive of a backup. The previous release would change rows without marking them.
+    Archive = 16,
 }

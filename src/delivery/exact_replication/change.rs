@@ -17,7 +17,7 @@ use quorate_registry::{BucketRecord, KeyName};
 
 /// The encryption of an original.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum SourceEncryption {
+pub enum SourceEncryption {
     /// The object is not encrypted.
     Plain,
     /// The object uses SSE-S3. Its plaintext is sent.
@@ -28,21 +28,39 @@ pub(super) enum SourceEncryption {
     Customer(Box<Encryption>),
 }
 
-/// The metadata of an original object.
+/// The metadata of an original object, without anything that belongs to one cluster. Archives store it too.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct SourceObject {
-    pub(super) size: u64,
-    pub(super) etag: String,
-    pub(super) headers: Vec<(String, String)>,
-    pub(super) checksums: Vec<Checksum>,
-    pub(super) parts: Vec<PartMetadata>,
-    pub(super) lock: ObjectLock,
-    pub(super) settings: ObjectSettings,
-    pub(super) class: StorageClass,
-    pub(super) encryption: SourceEncryption,
+#[expect(missing_docs, reason = "the fields are those of `ObjectRecord`")]
+pub struct SourceObject {
+    pub size: u64,
+    pub etag: String,
+    pub headers: Vec<(String, String)>,
+    pub checksums: Vec<Checksum>,
+    pub parts: Vec<PartMetadata>,
+    pub lock: ObjectLock,
+    pub settings: ObjectSettings,
+    pub class: StorageClass,
+    pub encryption: SourceEncryption,
 }
 
 impl SourceObject {
+    /// Returns whether the object uses SSE-C.
+    #[must_use]
+    pub const fn has_customer_key(&self) -> bool {
+        matches!(self.encryption, SourceEncryption::Customer(_))
+    }
+
+    /// Returns the number of bytes of data that a copy needs.
+    #[must_use]
+    pub fn data_length(&self) -> u64 {
+        // The receiver calls this before it has validated the sizes.
+        let stored = |size: u64| stored_length(size.min(u64::MAX / 2));
+        match self.encrypted_sizes() {
+            Some(sizes) => sizes.into_iter().map(stored).fold(0, u64::saturating_add),
+            None => self.size,
+        }
+    }
+
     /// Returns the sizes of the separately encrypted bodies of an SSE-C object.
     pub(super) fn encrypted_sizes(&self) -> Option<Vec<u64>> {
         let SourceEncryption::Customer(encryption) = &self.encryption else { return None };
@@ -149,13 +167,7 @@ impl ReplicaChange {
 
     /// Returns the number of bytes of data that a new replica needs.
     pub fn data_length(&self) -> u64 {
-        let Some(object) = self.object() else { return 0 };
-        // The receiver calls this before it has validated the sizes.
-        let stored = |size: u64| stored_length(size.min(u64::MAX / 2));
-        match object.encrypted_sizes() {
-            Some(sizes) => sizes.into_iter().map(stored).fold(0, u64::saturating_add),
-            None => object.size,
-        }
+        self.object().map_or(0, SourceObject::data_length)
     }
 
     /// Returns whether both changes describe the same data.

@@ -44,7 +44,7 @@ mod withdrawal;
 
 pub use admission::{ReplicaRights, ReplicaSender};
 
-pub use change::{ReplicaChange, ReplicaError, ReplicaOutcome};
+pub use change::{ReplicaChange, ReplicaError, ReplicaOutcome, SourceEncryption, SourceObject};
 pub use data::ReplicaData;
 pub use data_check::{CheckDepth, DamagedBody, DataCursor, DataPage, DataQuery};
 pub use digests::{

@@ -15,8 +15,8 @@ use quorate_catalog::stored::{
     VersionState, object_row,
 };
 use quorate_catalog::{
-    ByteStream, CatalogError, DeliveryRequest, Encryption, MasterKeyRef, ObjectReader, VersionId,
-    VersionName,
+    ByteStream, Catalog, CatalogError, DeliveryRequest, Encryption, MasterKeyRef, ObjectReader,
+    VersionId, VersionName,
 };
 use quorate_cluster::tables::ReadDetail;
 use quorate_macros::boxed;
@@ -177,28 +177,50 @@ impl<'a> ExactReplication<'a> {
         object: StoredObject,
         inline: Bytes,
     ) -> Result<OutgoingReplica, CatalogError> {
-        let mut head = object.to_record(&change.key, UnixMillis(change.written.millis()));
-        let encryption =
-            source_encryption(head.encryption.as_deref(), bucket, subscription.purpose());
-        let is_ciphertext = matches!(encryption, SourceEncryption::Customer(_));
+        let source = SourceObject::of(&object, &change.key, bucket, subscription.purpose());
         change.stamps = object.stamps_at(change.written);
-        change.state = SourceState::Object(Box::new(SourceObject {
-            size: head.size,
-            etag: head.etag.clone(),
-            headers: head.headers.clone(),
-            checksums: head.checksums.clone(),
-            parts: head.parts.clone(),
-            lock: head.lock,
-            settings: head.settings.clone(),
-            class: head.class,
-            encryption,
-        }));
-        if is_ciphertext {
-            (head.size, head.encryption) = (change.data_length(), None);
-        }
-        self.catalog.open_key(bucket, &change.key, &mut head.encryption, None).await?;
-        let reader = self.catalog.reader_of(bucket, head, object, inline)?;
+        let reader = source.open(self.catalog, (bucket, &change.key), object, inline).await?;
+        change.state = SourceState::Object(Box::new(source));
         Ok(OutgoingReplica { change, reader: Some(reader) })
+    }
+}
+
+impl SourceObject {
+    /// Describes a stored object for a copy with this purpose.
+    #[must_use]
+    pub fn of(object: &StoredObject, key: &Key, bucket: &BucketRecord, purpose: Purpose) -> Self {
+        let head = object.to_record(key, UnixMillis(0));
+        Self {
+            encryption: source_encryption(head.encryption.as_deref(), bucket, purpose),
+            size: head.size,
+            etag: head.etag,
+            headers: head.headers,
+            checksums: head.checksums,
+            parts: head.parts,
+            lock: head.lock,
+            settings: head.settings,
+            class: head.class,
+        }
+    }
+
+    /// Opens the data that a copy needs, which is the ciphertext for SSE-C, and otherwise the plaintext.
+    ///
+    /// # Errors
+    /// Returns an error if the object's key cannot be unwrapped.
+    #[boxed]
+    pub async fn open(
+        &self,
+        catalog: &Catalog,
+        (bucket, key): (&BucketRecord, &Key),
+        object: StoredObject,
+        inline: Bytes,
+    ) -> Result<ObjectReader, CatalogError> {
+        let mut head = object.to_record(key, UnixMillis(0));
+        if self.has_customer_key() {
+            (head.size, head.encryption) = (self.data_length(), None);
+        }
+        catalog.open_key(bucket, key, &mut head.encryption, None).await?;
+        catalog.reader_of(bucket, head, object, inline)
     }
 }
 

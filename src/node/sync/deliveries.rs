@@ -8,8 +8,9 @@ use quorate_catalog::DeliveryRequest;
 use quorate_delivery::{BacklogLimit, ChangeDelivery, Delivery, DeliveryError};
 use quorate_macros::boxed;
 use quorate_registry::settings::Purpose;
-use quorate_sync::backup::backup_worker;
+use quorate_sync::backup::{archive_worker, backup_worker};
 use quorate_sync::bucket_replication::{Replicator, backfill_worker};
+use quorate_sync::restore::restore_worker;
 use quorate_sync::sites::Placements;
 use quorate_values::EntryDelivery;
 
@@ -69,8 +70,10 @@ pub(crate) fn start(node: &Arc<Node>) {
         .replicator
         .get_or_init(|| Arc::new(Replicator::new(node.catalog.clone(), node.connector())));
     deliveries.by_purpose.insert(Purpose::Replication, Arc::clone(replicator) as Arc<dyn Delivery>);
-    node.workers
-        .start([backfill_worker(node.catalog.clone()), backup_worker(Arc::clone(replicator))]);
+    node.workers.start([backfill_worker(node.catalog.clone())]);
+    node.workers.start(
+        [backup_worker, archive_worker, restore_worker].map(|it| it(Arc::clone(replicator))),
+    );
     deliveries.by_purpose.insert(Purpose::Site, Arc::clone(node.placements()) as Arc<dyn Delivery>);
     node.workers.start(node.placements().workers());
     node.workers.start([node.placements().healing_worker(Arc::clone(replicator))]);

@@ -9,7 +9,7 @@ pub use crate::identities::withhold_later_revocations;
 pub use arrival::Arrival;
 pub use gaps::Gaps;
 pub use plan::{
-    ARCHIVE_PREFIX, BackupCopy, BackupPlan, BackupTest, COPY_PREFIX, CopyStage, EXACT_PREFIX,
-    HISTORY_BUCKET, INVENTORY_BUCKET, SavedManifest, TargetRole, backup_label,
+    ARCHIVE_BUCKET, BackupCopy, BackupPlan, BackupTest, COPY_PREFIX, CopyStage, EXACT_PREFIX,
+    HISTORY_BUCKET, INVENTORY_BUCKET, TargetRole, backup_label,
 };
 pub use restored::{denials_of_bucket, pause_expiry, rename_bucket};

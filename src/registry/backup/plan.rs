@@ -31,8 +31,8 @@ pub const HISTORY_BUCKET: &str = "quorate-history";
 pub const COPY_PREFIX: &str = "quorate-backup-";
 /// The prefix of those among them that accept only exact replicas.
 pub const EXACT_PREFIX: &str = "quorate-backup-exact-";
-/// The prefix of those among them that are archives.
-pub const ARCHIVE_PREFIX: &str = "quorate-backup-plain-";
+/// The bucket of the archive, unless the operator names one. A key of version 0.4.0 may create it.
+pub const ARCHIVE_BUCKET: &str = "quorate-backup-plain-archive";
 
 /// The part that a target has in a backup or a restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,7 +40,7 @@ pub const ARCHIVE_PREFIX: &str = "quorate-backup-plain-";
 pub enum TargetRole {
     /// It receives exact replicas, and learns of every deletion of a version.
     ExactBackup,
-    /// It is an archive, which receives each state of an object or entry as a new version.
+    /// It is an archive of version 0.4.0, which receives nothing, and is about to be removed.
     Archive,
     /// It receives the versions that a backup had in this state.
     Restore(Cut),
@@ -68,7 +68,7 @@ pub struct BackupCopy {
     pub source: BucketId,
     /// The name of the bucket at the backup.
     pub bucket: String,
-    /// Whether the copy has exact replicas. Otherwise it is an archive.
+    /// Whether the copy has exact replicas. Otherwise it is an archive of version 0.4.0.
     pub is_exact: bool,
     /// The progress.
     pub stage: CopyStage,
@@ -95,15 +95,6 @@ pub struct BackupTest {
     pub failure: Option<String>,
 }
 
-/// The manifest that the backup has acknowledged last.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SavedManifest {
-    /// The digest of its plaintext.
-    pub digest: String,
-    /// The time of the acknowledgement.
-    pub time: UnixMillis,
-}
-
 /// The backup of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupPlan {
@@ -117,16 +108,30 @@ pub struct BackupPlan {
     pub destination: Target,
     /// Whether the backup is a Quorate cluster.
     pub accepts_exact: bool,
-    /// The key that protects the settings in a manifest.
+    /// The key that protects the archive.
     pub export_key: ExportKey,
     /// The names of the buckets to back up, or `None` for all.
     pub chosen: Option<Vec<String>>,
-    /// The copies, by the name of their source.
+    /// The exact copies, by the name of their source.
     pub copies: SortedMap<String, BackupCopy>,
-    /// The last manifest since the setup.
-    pub saved: Option<SavedManifest>,
-    /// The reason that the backup lacks the current manifest.
-    pub problem: Option<String>,
+    /// The bucket of the archive, unless it is [`ARCHIVE_BUCKET`].
+    #[serde(default)]
+    pub archive_bucket: Option<String>,
+    /// The number of days for which the archive keeps a past state. Without it, nothing is deleted.
+    #[serde(default)]
+    pub retention_days: Option<u32>,
+    /// The limit of the uploads to the archive, in bytes per second.
+    #[serde(default)]
+    pub bandwidth: Option<u64>,
+    /// The number of saves that operators have requested.
+    #[serde(default)]
+    pub saves: u64,
+    /// The number of the last such request that also asks for a comparison with the cluster.
+    #[serde(default)]
+    pub compared_save: u64,
+    /// The files of the archive that the last test could not read.
+    #[serde(default)]
+    pub damaged: Vec<String>,
     /// The last test.
     pub last_test: Option<BackupTest>,
     /// The end of the last test that passed.
@@ -149,23 +154,38 @@ impl BackupPlan {
         bucket.settings.is_home() && self.chosen.as_ref().is_none_or(is_chosen)
     }
 
-    /// Returns the copy of `bucket`, if it has one.
+    /// Returns whether `bucket` gets an exact copy. The archive holds all other covered buckets.
+    #[must_use]
+    pub fn copies_exactly(&self, bucket: &BucketRecord) -> bool {
+        self.accepts_exact && bucket.is_versioned()
+    }
+
+    /// Returns the address and the key of the archive.
+    #[must_use]
+    pub fn archive_target(&self) -> Target {
+        let (mut target, bucket) = (self.destination.clone(), self.archive_bucket.as_deref());
+        target
+            .s3
+            .iter_mut()
+            .for_each(|it| bucket.unwrap_or(ARCHIVE_BUCKET).clone_into(&mut it.bucket));
+        target
+    }
+
+    /// Returns the exact copy of `bucket`, if it has one.
     #[must_use]
     pub fn copy_of(&self, bucket: &BucketRecord) -> Option<&BackupCopy> {
-        self.copies.get(bucket.name.as_str()).filter(|it| it.source == bucket.id)
+        self.copies.get(bucket.name.as_str()).filter(|it| it.source == bucket.id && it.is_exact)
     }
 
     /// Returns a copy in a bucket that no other source or mode uses.
     #[must_use]
-    pub fn new_copy(&self, bucket: &BucketRecord) -> BackupCopy {
-        let is_exact = self.accepts_exact && bucket.is_versioned();
+    pub fn new_copy(bucket: &BucketRecord) -> BackupCopy {
         let start: String = bucket.name.as_str().replace('.', "-").chars().take(31).collect();
         let unique = hex::encode(&Md5::of(bucket.id.to_string().as_bytes())[..5]);
-        let prefix = if is_exact { EXACT_PREFIX } else { ARCHIVE_PREFIX };
         BackupCopy {
             source: bucket.id,
-            bucket: format!("{prefix}{start}-{unique}"),
-            is_exact,
+            bucket: format!("{EXACT_PREFIX}{start}-{unique}"),
+            is_exact: true,
             stage: CopyStage::New,
             is_complete: false,
             problem: None,

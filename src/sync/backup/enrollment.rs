@@ -5,9 +5,8 @@ use std::sync::Arc;
 
 use http::Method;
 
-use quorate_cluster::tables::Level;
 use quorate_macros::boxed;
-use quorate_network::client::s3::{ArchiveArea, S3Request};
+use quorate_network::client::s3::S3Request;
 use quorate_registry::backup::{BackupCopy, BackupPlan, TargetRole, backup_label};
 use quorate_registry::identities::Secret;
 use quorate_registry::settings::{
@@ -18,7 +17,6 @@ use quorate_registry::{BucketRecord, Registry, Target};
 use crate::bucket_replication::{Replicator, describe_differences};
 use crate::target_clients::s3_client;
 
-use super::manifest::START_KEY;
 use super::setup::BackupError;
 
 const RULE_ID: &str = "quorate-backup";
@@ -70,8 +68,7 @@ impl Enrollment<'_> {
     fn target(&self) -> Target {
         let name = backup_label(self.bucket.name.as_str());
         let mut target = Target { name, ..self.plan.destination.clone() }.reserved_for(self.bucket);
-        let role = if self.copy.is_exact { TargetRole::ExactBackup } else { TargetRole::Archive };
-        target.connection.role = Some(role);
+        target.connection.role = Some(TargetRole::ExactBackup);
         if let Some(remote) = &mut target.s3 {
             remote.bucket.clone_from(&self.copy.bucket);
             if self.registry().site_name().is_none() {
@@ -130,22 +127,13 @@ impl Enrollment<'_> {
                 .header("x-quorate-kv", kv);
             client.execute(request).await?;
         }
-        let metadata = client.archived(ArchiveArea::Metadata, None);
-        if self.copy.is_exact || metadata.head_object(START_KEY, None).await?.is_some() {
-            return Ok(is_missing);
-        }
-        let start = S3Request::new(Method::PUT, START_KEY).bytes(self.bucket.name.to_string());
-        Ok(metadata.execute(start).await.map(|_| true)?)
+        Ok(is_missing)
     }
 
     /// Returns whether the copy is still complete. Otherwise, a backfill has been started.
     #[boxed]
     pub(super) async fn establish(&self) -> Result<bool, BackupError> {
-        let (registry, target, name) = (self.registry(), self.target(), &self.bucket.name);
-        if self.bucket.level != Level::Strong {
-            let remedy = format!("run 'quorate bucket set {name} --level strong'");
-            return Err(BackupError::Other(format!("its level is not 'strong'; {remedy}")));
-        }
+        let (registry, target) = (self.registry(), self.target());
         let is_created = self.create_copy(&target).await?;
         let stored = registry.target(&target.name);
         let replace = |it: &mut Target| {

@@ -1,24 +1,39 @@
 //! The source's side of a backup, which keeps the buckets and the settings of a cluster in another store.
 //!
-//! Bucket replication moves all data. A worker gives each covered bucket a copy, a target and a rule,
-//! and stores a manifest with the settings and the list of copies whenever either changes.
+//! One worker writes the [archive](crate::archive), from the marks that all nodes collect. Another gives each
+//! versioned bucket an exact copy, if the store is a Quorate cluster. Only the first live member acts.
 //!
 //! # Invariants
-//! 1. The source only adds to the backup. Its key cannot delete versions or set lifecycle rules, so a
-//!    new copy keeps everything until the operator's next command.
-//! 2. A manifest calls a copy complete only after a comparison, and only while its rule was in force.
+//! 1. A mark is removed only after a commit has its change, or has queued it.
+//! 2. A commit becomes the head by a compare-and-swap in the registry. Two writers therefore waste only files.
+//! 3. A commit claims no time beyond the oldest change that it may lack.
+//! 4. A manifest calls an exact copy complete only after a comparison, and only while its rule was in force.
+//!
+//! # Failure cases
+//! - *The writer crashes.* The next one continues from the head, with its queue, scans and large upload.
+//! - *An item cannot be read.* It stays in the queue, and its bucket reports the problem.
+//! - *The provider loses a file.* The cleaning or a test notices, and the data is uploaded again.
 
+mod archiver;
+mod cleaning;
+mod collection;
+mod copier;
 mod enrollment;
+mod index;
 mod manifest;
 mod metrics;
+mod protection;
+mod round;
 mod setup;
+mod state;
 mod status;
 mod verification;
-mod worker;
+mod writer;
 
-pub use manifest::{MANIFEST_KEY, Manifest, ManifestBucket, START_KEY};
+pub use archiver::archive_worker;
+pub use copier::backup_worker;
 pub use setup::{
-    BackupError, ExistingCopy, RecordTestRequest, SetBackupRequest, record_test, set_up, stop,
+    BackupError, ExistingCopy, RecordTestRequest, SaveBackupRequest, SetBackupRequest, record_test,
+    request_save, set_up, stop,
 };
-pub use status::{BackupBucket, BackupState, BackupStatus, backup_status};
-pub use worker::backup_worker;
+pub use status::{BackupBucket, BackupState, BackupStatus, backup_status, detailed_backup_status};

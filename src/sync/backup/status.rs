@@ -1,22 +1,33 @@
-//! The report on the backup, which comes from the plan and sends no request.
+//! The report on the backup, which comes from the registry and sends no request to the backup.
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use quorate_catalog::Catalog;
+use quorate_catalog::{Catalog, MarkRequest, Marked};
+use quorate_cluster::membership::Feature;
 use quorate_delivery::ChangeDelivery;
+use quorate_macros::boxed;
 use quorate_registry::BucketRecord;
 use quorate_registry::backup::{BackupPlan, BackupTest, CopyStage, Gaps};
 
-use crate::bucket_replication::{describe_differences, describe_rejections};
+use crate::archive::CommitName;
+use crate::bucket_replication::{Replicator, describe_differences, describe_rejections};
 
+use crate::restore::{RestoreStatus, restore_statuses};
+
+use super::collection::Collection;
 use super::enrollment::subscription_of;
+use super::state::ArchiveState;
 
 /// The state of the backup of one bucket. Later releases may add values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum BackupState {
-    /// The copy was verified, and receives all changes.
+    /// The backup has everything.
     Complete,
+    /// It has everything but recent changes.
+    Following,
     /// The existing objects are being copied or compared.
     Copying,
     /// The copy does not advance, or lacks writes.
@@ -26,17 +37,28 @@ pub enum BackupState {
     Other,
 }
 
+impl BackupState {
+    /// Returns the state that results once the recent changes are saved.
+    #[must_use]
+    pub fn without_following(self) -> Self {
+        if self == Self::Following { Self::Complete } else { self }
+    }
+}
+
 /// The backup of one bucket.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupBucket {
     /// The name of the bucket.
     pub bucket: String,
-    /// The name of its copy at the backup; `null` until it has one.
+    /// The backup's bucket with its copy or with the archive; `null` until it has one.
     pub copy: Option<String>,
-    /// Whether a restore brings back versions and their IDs, and not only the current objects.
+    /// Whether it has an exact copy. Otherwise the archive holds it.
     pub is_exact: bool,
     /// The state.
     pub state: BackupState,
+    /// The number of changes that are known to be missing.
+    #[serde(default)]
+    pub pending: u64,
     /// The cause of the state `failing`.
     pub problem: Option<String>,
     /// The latest times in which the copy lagged.
@@ -63,6 +85,20 @@ pub struct BackupStatus {
     pub settings_unix_ms: Option<u64>,
     /// The reason that the backup lacks current settings; `null` if it has them.
     pub settings_problem: Option<String>,
+    /// The time of the archive's last commit, in Unix milliseconds; `null` if it has none.
+    pub saved_unix_ms: Option<u64>,
+    /// The number of saves that were requested.
+    pub requested_saves: u64,
+    /// The number of those that are done.
+    pub finished_saves: u64,
+    /// The reason that this cluster's key can erase the archive; `null` if it cannot.
+    pub erasable: Option<String>,
+    /// The limit of the uploads to the archive, in bytes per second; `null` for none.
+    pub bandwidth: Option<u64>,
+    /// The number of days for which the archive keeps a past state; `null` if it keeps all.
+    pub retention_days: Option<u32>,
+    /// The last restore of each bucket from an archive.
+    pub restores: Vec<RestoreStatus>,
     /// The last test; `null` if there was none.
     pub last_test: Option<BackupTest>,
     /// The end of the last test that passed, in Unix milliseconds; `null` if none did.
@@ -98,7 +134,7 @@ impl Lag {
     }
 }
 
-fn describe(catalog: &Catalog, plan: &BackupPlan, bucket: &BucketRecord) -> BackupBucket {
+fn describe_copy(catalog: &Catalog, plan: &BackupPlan, bucket: &BucketRecord) -> BackupBucket {
     let copy = plan.copy_of(bucket);
     let is_verified = copy.is_some_and(|it| it.stage == CopyStage::Verified);
     let gap = subscription_of(bucket).filter(|_| is_verified).and_then(|it| {
@@ -112,7 +148,8 @@ fn describe(catalog: &Catalog, plan: &BackupPlan, bucket: &BucketRecord) -> Back
     BackupBucket {
         bucket: bucket.name.to_string(),
         copy: copy.map(|it| it.bucket.clone()),
-        is_exact: copy.is_some_and(|it| it.is_exact),
+        is_exact: true,
+        pending: 0,
         state: match problem {
             Some(_) => BackupState::Failing,
             None if is_verified => BackupState::Complete,
@@ -123,21 +160,116 @@ fn describe(catalog: &Catalog, plan: &BackupPlan, bucket: &BucketRecord) -> Back
     }
 }
 
-/// Returns the state of the cluster's backup.
+fn describe_archived(
+    plan: &BackupPlan,
+    (state, problem): (&ArchiveState, &Option<String>),
+    bucket: &BucketRecord,
+) -> BackupBucket {
+    let progress = state.bucket(bucket.id);
+    let (pending, problem) = (
+        progress.map_or(0, |it| it.queued),
+        problem.clone().or(progress.and_then(|it| it.problem.clone())),
+    );
+    BackupBucket {
+        bucket: bucket.name.to_string(),
+        copy: plan.archive_target().s3.map(|it| it.bucket),
+        is_exact: false,
+        state: match problem {
+            Some(_) => BackupState::Failing,
+            None if progress.is_none_or(|it| it.is_scanning) => BackupState::Copying,
+            None if pending > 0 => BackupState::Following,
+            None => BackupState::Complete,
+        },
+        pending,
+        problem,
+        gaps: Gaps::default(),
+    }
+}
+
+/// Returns the state of the cluster's backup, as of its last round.
 #[must_use]
 pub fn backup_status(catalog: &Catalog) -> BackupStatus {
-    let Some(plan) = catalog.registry().backup_plan() else { return BackupStatus::default() };
+    let restores = restore_statuses(catalog.registry());
+    let Some(plan) = catalog.registry().backup_plan() else {
+        return BackupStatus { restores, ..<_>::default() };
+    };
+    let state = ArchiveState::of(catalog.registry(), &plan).unwrap_or_default();
+    let is_waiting = !catalog.coordinator().supports(Feature::Archive);
+    let problem = is_waiting.then(|| "the archive waits until the upgrade is finalized".to_owned());
+    let problem = problem.or(state.problem.clone());
     let covered = catalog.registry().buckets().into_iter().filter(|it| plan.covers(it));
+    let describe = |bucket: &BucketRecord| match plan.copies_exactly(bucket) {
+        true => describe_copy(catalog, &plan, bucket),
+        false => describe_archived(&plan, (&state, &problem), bucket),
+    };
+    let saved_unix_ms = state.head.as_deref().and_then(CommitName::parse).map(|it| it.time.0);
     BackupStatus {
         destination: Some(plan.destination.url.without_credentials()),
         id: plan.id.clone(),
         created_unix_ms: plan.created.0,
         chosen: plan.chosen.clone(),
-        buckets: covered.map(|it| describe(catalog, &plan, &it)).collect(),
+        buckets: covered.map(|it| describe(&it)).collect(),
         versioned: Vec::new(),
-        settings_unix_ms: plan.saved.as_ref().map(|it| it.time.0),
-        settings_problem: plan.problem.clone(),
+        settings_unix_ms: saved_unix_ms,
+        settings_problem: problem
+            .clone()
+            .or(state.omitted.as_ref().map(|it| format!("the node cannot decrypt the {it}"))),
+        saved_unix_ms,
+        requested_saves: plan.saves,
+        finished_saves: state.saves,
+        erasable: state.erasable.clone(),
+        bandwidth: plan.bandwidth,
+        retention_days: plan.retention_days,
+        restores,
         last_test: plan.last_test.clone(),
         last_pass_unix_ms: plan.last_pass.map(|it| it.0),
     }
+}
+
+/// Works like [`backup_status`], and asks all members for the changes since the last round.
+#[boxed]
+pub async fn detailed_backup_status(replicator: &Replicator) -> BackupStatus {
+    let (catalog, mut marked) = (&replicator.catalog, BTreeMap::<_, BTreeSet<_>>::new());
+    // A round removes marks after it has stored its progress, so the marks are read first.
+    let marks = match catalog
+        .registry()
+        .backup_plan()
+        .filter(|_| catalog.coordinator().supports(Feature::Archive))
+    {
+        Some(_) => Collection::of(catalog, |max| MarkRequest::ShowMarks { max }).await.ok(),
+        None => None,
+    };
+    let (mut status, mut is_unknown) =
+        (backup_status(catalog), marks.as_ref().is_none_or(|it| it.further().is_some()));
+    for (_, mark) in marks.iter().flat_map(Collection::marks) {
+        match mark {
+            Marked::Everything => is_unknown = true,
+            Marked::Item(id, at) | Marked::Range(id, at) => {
+                marked.entry(id).or_default().insert(at);
+            }
+        }
+    }
+    for state in &mut status.buckets {
+        let Some(bucket) = catalog.registry().bucket(&state.bucket) else { continue };
+        let is_certain = match subscription_of(&bucket).filter(|_| state.is_exact) {
+            Some(subscription) => {
+                let backlogs = catalog.outboxes().target_backlogs();
+                let is_drained =
+                    catalog.outboxes().is_drained(&bucket, subscription.id).await.unwrap_or(false);
+                let backlog =
+                    backlogs.iter().find(|it| it.target == subscription.target && !is_drained);
+                state.pending = backlog.map_or(0, |it| it.pending);
+                is_drained
+            }
+            None => {
+                state.pending += marked.get(&bucket.id).map_or(0, |it| it.len() as u64);
+                !is_unknown && marks.as_ref().is_some_and(|it| it.covers(catalog, &bucket))
+            }
+        };
+        if state.state == BackupState::Complete && (state.pending > 0 || !is_certain) {
+            state.state = BackupState::Following;
+        }
+    }
+    let versioned = catalog.registry().buckets().into_iter().filter(|it| it.is_versioned());
+    BackupStatus { versioned: versioned.map(|it| it.name.to_string()).collect(), ..status }
 }

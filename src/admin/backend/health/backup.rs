@@ -29,6 +29,7 @@ pub(in crate::backend) fn findings(status: &BackupStatus, now: UnixMillis) -> Ve
     let buckets = status
         .buckets
         .iter()
+        .filter(|it| it.problem != status.settings_problem)
         .filter_map(|it| Some(format!("bucket {}: {}", it.bucket, it.problem.as_ref()?)));
     let gaps: Vec<String> = settings.chain(buckets).collect();
     if let Some(first) = gaps.first() {
@@ -53,8 +54,11 @@ pub(in crate::backend) fn findings(status: &BackupStatus, now: UnixMillis) -> Ve
 
 /// Returns the notice with the age of the last successful test, if the cluster has a backup.
 pub(in crate::backend) fn notice(status: &BackupStatus, now: UnixMillis) -> Option<Finding> {
-    let summary =
+    let mut summary =
         format!("the backup at {} {}", status.destination.as_ref()?, age_of_pass(status, now));
+    summary.extend(
+        status.erasable.iter().map(|it| format!("; this cluster's key can erase it, because {it}")),
+    );
     Some(HealthCode::BackupTestAge.finding(summary, "quorate backup status"))
 }
 

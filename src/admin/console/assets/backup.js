@@ -6,33 +6,35 @@ import { NONE, bytes, counted, span } from './format.js';
 import { badge, card, facts, note, table } from './widgets.js';
 
 /**
- * @typedef {{ bucket: string, copy?: string, is_exact: boolean, state: string, problem?: string }} Copy
+ * @typedef {{ bucket: string, copy?: string, is_exact: boolean, state: string, pending: number, problem?: string }} Copy
+ * @typedef {{ bucket: string, state: string, copied: number, differences: number, problem?: string }} Restore
  * @typedef {{ finished_unix_ms: number, is_full: boolean, items: number, bytes: number, failure?: string }} Test
- * @typedef {{ destination?: string, chosen?: string[], buckets: Copy[], settings_unix_ms?: number, settings_problem?: string, last_test?: Test, last_pass_unix_ms?: number }} Backup
+ * @typedef {{ destination?: string, chosen?: string[], buckets: Copy[], restores: Restore[], erasable?: string, saved_unix_ms?: number, settings_problem?: string, last_test?: Test, last_pass_unix_ms?: number }} Backup
  */
 
 /** @type {Record<string, string | undefined>} */
-const TONES = { complete: 'good', copying: 'info', failing: 'bad' };
+const TONES = { complete: 'good', following: 'good', copying: 'info', failing: 'bad' };
 
 /** @param {number} [time] */
 const age = (time) => (time ? `${span(Math.max(1, Math.round((Date.now() - time) / 1000)))} ago` : 'never');
 
 /** @param {Backup} backup */
-function details({ destination, chosen, buckets, settings_unix_ms: saved, settings_problem: problem, last_test: test, last_pass_unix_ms: passed }) {
+function details({ destination, chosen, buckets, erasable, saved_unix_ms: saved, settings_problem: problem, last_test: test, last_pass_unix_ms: passed }) {
   return [
     facts({
       Destination: destination,
       Covers: chosen ? counted(chosen.length, 'chosen bucket') : 'all present and future buckets',
-      'Settings saved': age(saved),
+      Saved: age(saved),
       'Test passed': age(passed),
       'Last test read': test && `${test.is_full ? 'all' : 'a sample of'} ${counted(test.items, 'item')}, ${bytes(test.bytes)}`,
     }),
     test?.failure && note(`The test failed ${age(test.finished_unix_ms)}: ${test.failure}`),
-    problem && note(`The settings are not saved: ${problem}`),
+    problem && note(`The backup fails: ${problem}`),
+    erasable && note(`This cluster can erase the archive, because ${erasable}.`),
     table('Copies', [
       { title: 'Bucket', kind: 'name', cell: (/** @type {Copy} */ it) => it.bucket },
       { title: 'State', cell: (/** @type {Copy} */ it) => badge(it.state, TONES[it.state]) },
-      { title: 'Restores', cell: (/** @type {Copy} */ it) => (it.is_exact ? 'all versions' : 'current objects') },
+      { title: 'Pending', cell: (/** @type {Copy} */ it) => `${it.pending}` },
       { title: 'Copy', cell: (/** @type {Copy} */ it) => it.copy ?? NONE },
     ], buckets),
     buckets.map((it) => it.problem && note(`${it.bucket}: ${it.problem}`)),
@@ -46,6 +48,8 @@ function details({ destination, chosen, buckets, settings_unix_ms: saved, settin
 export async function drawBackup(element) {
   /** @type {?Backup} */
   const backup = await admin('GET', 'backup', undefined, undefined).catch(() => null);
-  update(element, backup?.destination && card('Backup', /** @type {any} */ ({ line: 'quorate backup status' }), details(backup)));
-  element.hidden = !backup?.destination;
+  const restores = (backup?.restores ?? []).filter((it) => it.state !== 'finished');
+  element.hidden = !backup?.destination && !restores.length;
+  const notes = restores.map((it) => note(`Restoring ${it.bucket}: ${counted(it.copied, 'item')}. ${it.problem ?? ''}`));
+  update(element, backup && !element.hidden && card('Backup', /** @type {any} */ ({ line: 'quorate backup status' }), [backup.destination && details(backup), notes]));
 }

@@ -1,4 +1,4 @@
-//! The worker that carries out the backup plan. Only the first live member acts.
+//! The worker that gives each versioned bucket its exact copy.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,15 +7,16 @@ use futures_util::FutureExt as _;
 
 use quorate_base::env::{Monotonic, NextStep, Step, Worker};
 use quorate_base::types::{BucketId, SortedMap};
+use quorate_cluster::membership::Feature;
 use quorate_delivery::ChangeDelivery;
 use quorate_macros::boxed;
-use quorate_registry::backup::{BackupCopy, BackupPlan, CopyStage, SavedManifest};
+use quorate_registry::backup::{BackupCopy, BackupPlan, CopyStage};
 use quorate_registry::{BucketRecord, Registry};
 
+use crate::archive::is_leader;
 use crate::bucket_replication::{ReplicationCondition as Condition, ReplicationState, Replicator};
 
 use super::enrollment::{Enrollment, subscription_of, withdraw};
-use super::manifest::Draft;
 use super::metrics;
 use super::setup::BackupError;
 use super::status::{Lag, backup_status};
@@ -27,11 +28,6 @@ const COPYING_INTERVAL: Duration = Duration::from_millis(250);
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// The interval at which idle copies are probed and failed comparisons are repeated.
 const PROBE_INTERVAL: Duration = Duration::from_secs(3_600);
-/// The age at which a new bucket gets a copy, in milliseconds. Most clients have enabled versioning by
-/// then, which decides the kind of the copy.
-const BUCKET_AGE_MILLIS: u64 = 2_000;
-/// The ratio of the pause to the time that the search for changed settings has taken.
-const REST_FACTOR: u32 = 100;
 
 /// The state that this node has about one copy.
 #[derive(Default)]
@@ -45,15 +41,13 @@ struct BackupWorker {
     /// The generation of the plan to which `attempts` belong.
     generation: u64,
     attempts: SortedMap<BucketId, Attempt>,
-    next_manifest: Option<Monotonic>,
 }
 
-/// Returns the worker that keeps the backup complete.
+/// Returns the worker that keeps the exact copies complete.
 #[must_use]
 pub fn backup_worker(replicator: Arc<Replicator>) -> Worker {
     let step: Step<BackupWorker> = |worker| worker.step().map(Some).boxed();
-    let worker =
-        BackupWorker { replicator, generation: 0, attempts: <_>::default(), next_manifest: None };
+    let worker = BackupWorker { replicator, generation: 0, attempts: <_>::default() };
     Worker::new("backup", NextStep::after(INTERVAL), worker, step)
 }
 
@@ -66,36 +60,26 @@ impl BackupWorker {
         self.replicator.catalog.coordinator().context().clock.monotonic()
     }
 
-    fn is_responsible(&self) -> bool {
-        let coordinator = self.replicator.catalog.coordinator();
-        let first = coordinator.layout().ok().and_then(|layout| {
-            coordinator.first_live(layout.members().iter().map(|member| &member.node))
-        });
-        first == Some(coordinator.context().node) && self.registry().unready().is_none()
-    }
-
     async fn step(&mut self) -> NextStep {
         metrics::publish(&backup_status(&self.replicator.catalog));
-        let Some(plan) = self.registry().backup_plan().filter(|_| self.is_responsible()) else {
+        let Some(plan) =
+            self.registry().backup_plan().filter(|_| is_leader(&self.replicator.catalog))
+        else {
             self.attempts.clear();
             return NextStep::after(INTERVAL).unless_idle();
         };
         if self.generation != plan.generation {
-            (self.generation, self.attempts, self.next_manifest) =
-                (plan.generation, <_>::default(), None);
+            (self.generation, self.attempts) = (plan.generation, <_>::default());
         }
         let copied = self.advance_copies(&plan).await;
-        let saved = self.save_manifest().await;
-        let next = match (&copied, &saved) {
-            (Ok(Some(pause)), _) => NextStep::after(*pause),
-            (Ok(None), Ok(true))
-                if self.replicator.catalog.outboxes().target_backlogs().is_empty() =>
-            {
+        let next = match &copied {
+            Ok(Some(pause)) => NextStep::after(*pause),
+            Ok(None) if self.replicator.catalog.outboxes().target_backlogs().is_empty() => {
                 NextStep::after(INTERVAL).unless_idle_for(PROBE_INTERVAL)
             }
             _ => NextStep::after(INTERVAL),
         };
-        next.with_error_of(&copied.and(saved))
+        next.with_error_of(&copied)
     }
 
     /// Changes the plan, unless a setup has replaced it.
@@ -111,22 +95,22 @@ impl BackupWorker {
     #[boxed]
     async fn advance_copies(&mut self, plan: &BackupPlan) -> Result<Option<Duration>, BackupError> {
         let (registry, mut pause) = (self.registry().clone(), None);
-        for name in plan.copies.keys().filter(|name| registry.bucket(name).is_none()) {
+        // A rollback needs the archives of version 0.4.0, with their pending changes.
+        let is_upgraded = self.replicator.catalog.coordinator().supports(Feature::Archive);
+        let is_obsolete = |name: &str, copy: &BackupCopy| {
+            registry.bucket(name).is_none() || (is_upgraded && !copy.is_exact)
+        };
+        for (name, _) in plan.copies.iter().filter(|(name, copy)| is_obsolete(name, copy)) {
             withdraw(&registry, name).await?;
             self.edit(&|plan| drop(plan.copies.remove(name))).await?;
         }
         self.attempts.retain(|id, _| registry.bucket_by_id(*id).is_some());
-        for bucket in registry.buckets().iter().filter(|it| plan.covers(it)) {
+        for bucket in
+            registry.buckets().iter().filter(|it| plan.covers(it) && plan.copies_exactly(it))
+        {
             let stored = plan.copy_of(bucket);
             let wall = self.replicator.catalog.coordinator().context().clock.wall();
-            if stored.is_none() && wall.0.abs_diff(bucket.created.0) < BUCKET_AGE_MILLIS {
-                pause = Some(COPYING_INTERVAL);
-                continue;
-            }
-            let is_outgrown =
-                |it: &BackupCopy| !it.is_exact && plan.accepts_exact && bucket.is_versioned();
-            let kept = stored.filter(|it| !is_outgrown(it)).cloned();
-            let mut copy = kept.unwrap_or_else(|| plan.new_copy(bucket));
+            let mut copy = stored.cloned().unwrap_or_else(|| BackupPlan::new_copy(bucket));
             // A lapse must be durable before the rule returns, because nothing else would show it.
             if stored == Some(&copy) && !self.note_lapse(plan, bucket, &mut copy) {
                 self.advance(plan, bucket, &mut copy).await;
@@ -249,32 +233,5 @@ impl BackupWorker {
             state.filter(|it| matches!(it.condition, Condition::Failing | Condition::Unknown));
         copy.problem = failing.and_then(|it| it.last_error);
         if copy.problem.is_some() { RETRY_INTERVAL } else { PROBE_INTERVAL }
-    }
-
-    /// Stores the manifest if it has changed, and returns whether the backup is known to have it.
-    #[boxed]
-    async fn save_manifest(&mut self) -> Result<bool, BackupError> {
-        let started = self.now();
-        let plan = self.registry().backup_plan().filter(|it| it.generation == self.generation);
-        let Some(plan) = plan.filter(|_| self.next_manifest.is_none_or(|it| it <= started)) else {
-            return Ok(false);
-        };
-        let draft = Draft::if_changed(&self.replicator, &plan);
-        self.next_manifest = Some(started + self.now().since(started) * REST_FACTOR);
-        let Some(draft) = draft else { return Ok(true) };
-        let (saved, problem) = match draft.upload(&self.replicator, &plan).await {
-            Ok((saved, omitted)) => {
-                (Some(saved), omitted.first().map(|it| format!("the node cannot decrypt the {it}")))
-            }
-            Err(error) => {
-                self.next_manifest = Some(self.now() + RETRY_INTERVAL);
-                // The upload may have arrived, so no earlier manifest is known to be current.
-                let stale =
-                    plan.saved.clone().map(|it| SavedManifest { digest: String::new(), ..it });
-                (stale, Some(error.to_string()))
-            }
-        };
-        self.edit(&|plan| (plan.saved, plan.problem) = (saved.clone(), problem.clone())).await?;
-        Ok(false)
     }
 }

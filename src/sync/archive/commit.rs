@@ -1,0 +1,157 @@
+//! A *commit*, which is one saved state of a cluster, and its name. This module performs no I/O.
+
+use std::fmt;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use quorate_base::env::UnixMillis;
+use quorate_base::types::BucketId;
+
+use super::cipher::Blob;
+use super::item::Item;
+
+/// The start of the path of every commit.
+pub(super) const COMMITS: &str = "archive/commits/";
+
+/// The parts of a commit's path. Names sort by lineage and then by time.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct CommitName {
+    /// The series of commits that one cluster wrote under one key: its start time and the key's salt.
+    pub lineage: String,
+    /// The time at which the source had read everything in the commit.
+    pub time: UnixMillis,
+    /// The number of the commit's ancestors, plus one. A writer that fails can leave two with one number.
+    pub sequence: u64,
+    /// The first half of the file's SHA-256 hash, in hexadecimal.
+    pub(super) digest: String,
+}
+
+impl CommitName {
+    /// Parses a path.
+    #[must_use]
+    pub fn parse(path: &str) -> Option<Self> {
+        let (lineage, name) = path.strip_prefix(COMMITS)?.split_once('/')?;
+        let (sequence, rest) = name.split_once('-')?;
+        let (time, digest) = rest.split_once('-')?;
+        let (time, sequence) = (UnixMillis(time.parse().ok()?), sequence.parse().ok()?);
+        let name = Self { lineage: lineage.to_owned(), time, sequence, digest: digest.to_owned() };
+        (name.to_string() == path).then_some(name)
+    }
+
+    /// Returns the salt with which the passphrase yields the lineage's key.
+    #[must_use]
+    pub fn salt(&self) -> &str {
+        self.lineage.split_once('-').map_or("", |it| it.1)
+    }
+}
+
+impl fmt::Display for CommitName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { lineage, time, sequence, digest } = self;
+        write!(f, "{COMMITS}{lineage}/{sequence:012}-{:013}-{digest}", time.0)
+    }
+}
+
+/// A sorted list of items and deletions.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Run {
+    /// The list of its blocks, each with its first key.
+    pub(crate) table: Blob,
+    pub(super) rows: u64,
+}
+
+/// An item that may have changed, and is not saved yet.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Work {
+    /// A time before which the change did not happen.
+    pub(crate) since: UnixMillis,
+    /// Whether the data must be uploaded even if the archive has it.
+    pub(crate) is_forced: bool,
+    /// Whether the data is too large to be read together with that of other items.
+    pub(crate) is_large: bool,
+    /// The reason that the last attempt failed.
+    pub(crate) error: Option<String>,
+}
+
+/// A bucket in a commit.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ArchivedBucket {
+    /// The start of the keys of its items. A lineage never uses a slot again.
+    pub slot: u32,
+    /// The bucket's ID at the source.
+    pub(crate) id: BucketId,
+    /// The name.
+    pub name: String,
+    /// The number of versions and entries.
+    pub items: u64,
+    /// Their size, in bytes.
+    pub bytes: u64,
+    /// The position from which the bucket has yet to be compared with the archive.
+    pub(crate) scan: Option<Bytes>,
+    /// Whether more items have failed than the queue holds, so that another scan is needed.
+    pub(crate) has_gaps: bool,
+    /// The reason that the commit lacks changes.
+    pub problem: Option<String>,
+    /// The time before which the commit has every acknowledged change.
+    pub saved_until: UnixMillis,
+    /// The time before which the parent commit has every acknowledged change.
+    pub(crate) parent_until: UnixMillis,
+}
+
+/// One saved state.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Commit {
+    /// The path of the previous commit.
+    pub(crate) parent: Option<String>,
+    /// The time at which the source collected the marks of its nodes.
+    pub collected: UnixMillis,
+    /// The runs, oldest first. A later row replaces an earlier one with its key.
+    pub(crate) runs: Vec<Run>,
+    /// The settings, and the descriptions of the exact copies.
+    pub manifest: Option<Blob>,
+    /// The time before which the parent's settings were current.
+    pub(crate) parent_settings_until: UnixMillis,
+    /// The buckets, ordered by slot.
+    pub buckets: Vec<ArchivedBucket>,
+    pub(crate) next_slot: u32,
+    /// The items that are not saved yet, by key.
+    pub(crate) queue: Vec<(Bytes, Work)>,
+    /// The key and the first pieces of a large item whose upload continues.
+    pub(crate) transfer: Option<(Bytes, Item)>,
+}
+
+impl Commit {
+    /// Returns the bucket with this name.
+    #[must_use]
+    pub fn bucket(&self, name: &str) -> Option<&ArchivedBucket> {
+        self.buckets.iter().find(|it| it.name == name)
+    }
+
+    /// Returns the blobs of the manifest and of the runs' tables.
+    #[must_use]
+    pub fn lists(&self) -> Vec<Blob> {
+        self.runs.iter().map(|it| &it.table).chain(&self.manifest).cloned().collect()
+    }
+
+    /// Returns the index of the bucket with this slot.
+    pub(crate) fn index_of(&self, slot: u32) -> Option<usize> {
+        self.buckets.binary_search_by_key(&slot, |it| it.slot).ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::CommitName;
+
+    #[test]
+    fn only_the_generated_spelling_is_a_name() {
+        let path = "archive/commits/0000000000005-ab/000000000007-0000000000009-cd";
+
+        let name = CommitName::parse(path).unwrap();
+
+        assert_eq!((name.salt(), name.sequence, name.time.0), ("ab", 7, 9));
+        assert_eq!(CommitName::parse(&path.replace("/000000000007", "/7")), None);
+        assert!((0..path.len() - 2).all(|end| CommitName::parse(&path[..end]).is_none()));
+    }
+}
