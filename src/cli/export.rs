@@ -139,7 +139,8 @@ pub(super) async fn import(
         (false, false) => OnConflict::Refuse,
     };
     let passphrase = passphrase(args.passphrase_file.as_deref())?;
-    let request = RestoreRequest { file, passphrase, on_conflict, dry_run: args.dry_run };
+    let request =
+        RestoreRequest { file, later: None, passphrase, on_conflict, dry_run: args.dry_run };
     let report = admin.call(endpoints::IMPORT_CLUSTER, [], &request).await?;
     let has_conflicts = report.entries.iter().any(|it| it.action == RestoreAction::Conflict);
     let exit = if has_conflicts { Exit::Warn } else { Exit::Ok };

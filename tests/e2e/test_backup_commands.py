@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from answers import attempt
 from backup_pair import UNPROVEN, Pair, await_complete, settled_second, states, status
 from cluster import Node, until
 from iam_accounts import Account, allow, deny, policy
@@ -251,6 +252,7 @@ def test_a_backup_without_a_manifest_is_restored_and_continued(clusters: Cluster
     arn = add_target(node, backup.endpoint, "photos", key)
     replicate(node.s3(), "photos", rule(arn, ExistingObjectReplication=ENABLED))
     catch_up(node, "photos")
+    leaked = node.cluster.create_key("leaked")
     node.cli("cluster", "export", "--passphrase-file", str(clusters.folder / "passphrase"), str(export))
     source, shape = json.loads(export.read_text())["cluster_id"], {"kv": "strong", "has_lock": False}
     coverage = {"source": source, "shape": shape, "since": 1, "retention_days": 9, "is_filled": True}
@@ -259,11 +261,13 @@ def test_a_backup_without_a_manifest_is_restored_and_continued(clusters: Cluster
     good, before = entries(node, node.cluster.key, "photos"), end_second()
     node.s3().delete_bucket_replication(**BUCKET)
 
+    node.cli("key", "delete", leaked[0], "--force")
     assert " 9d " in clusters.run(node, "setup")
     clusters.attack()
     new = new_cluster(1).nodes[0]
-    clusters.run(new, "restore", "--to", before)
+    assert "Withheld" in clusters.run(new, "restore", "--to", before)
 
+    assert attempt(new.s3(leaked).list_buckets) == {"Error": 403}
     assert contents(new.s3(node.cluster.key), "photos") == GOOD and entries(new, node.cluster.key, "photos") == good
 
 

@@ -214,7 +214,8 @@ def test_only_the_operator_ends_a_backup(stores: Stores) -> None:
     rules["Rules"][0]["Status"] = "Disabled"
     s3.put_bucket_replication(Bucket="present", ReplicationConfiguration=rules)
     until(lambda: "BACKUP_INCOMPLETE" in codes(node), 30, lambda: str(status(node)))
-    node.cli("backup", "stop")
+    assert "rule is disabled" in node.cli("backup", "stop", check=False).stderr
+    node.cli("backup", "stop", "--force")
     with pytest.raises(botocore.exceptions.ClientError, match="ReplicationConfigurationNotFound"):
         s3.get_bucket_replication(Bucket="present")
     assert json.loads(node.cli("target", "list", "-o", "json").stdout) == [] and "BACKUP_INCOMPLETE" not in codes(node)

@@ -18,6 +18,9 @@ pub struct ExportRequest {
 pub struct RestoreRequest {
     /// The export.
     pub file: ExportFile,
+    /// A later export with the same protection. The keys that it has revoked stay unusable.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub later: Option<ExportFile>,
     /// The passphrase of the export. For an export that another cluster's secret protects, it is
     /// that `cluster.secret`.
     #[serde(default)]
@@ -37,6 +40,9 @@ pub struct RestoreReport {
     pub dry_run: bool,
     /// The effect on each entry of the export.
     pub entries: Vec<RestoredEntry>,
+    /// The keys and users that were revoked later, and stay unusable.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub withheld: Vec<String>,
 }
 
 /// The start of a restore from an archive.
@@ -44,8 +50,6 @@ pub struct RestoreReport {
 pub struct StartedRestore {
     /// The effect on the settings.
     pub settings: RestoreReport,
-    /// The keys and users that were revoked after the restored time, and stay unusable.
-    pub withheld: Vec<String>,
-    /// The reason that such revocations are unknown; `null` if they are known.
+    /// The reason that later revocations are unknown; `null` if they are known.
     pub doubt: Option<String>,
 }

@@ -26,6 +26,7 @@ use crate::target::read_text;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(300);
 /// The lifetime of a borrowed key, which limits the harm of one that an interrupted command leaves.
 const LOAN_MILLIS: u64 = 14 * 86_400_000;
+const ALL_RIGHTS: [Right; 3] = [Right::Read, Right::Write, Right::Owner];
 
 /// The maximum size of a document, in bytes. It is the limit of an import of settings.
 const DOCUMENT_BYTES_MAX: usize = 256 << 20;
@@ -294,14 +295,14 @@ impl Cluster {
         if let Some(key) = borrowed {
             return Ok((owner.to_owned(), key));
         }
-        self.return_access(owner, name).await?;
+        self.return_access((owner, bucket), name).await?;
         let request = CreateKeyRequest {
             name: name.to_owned(),
             access_key_id: None,
             secret_access_key: None,
         };
         let created = self.admin.call_verbatim(endpoints::CREATE_KEY, [], &request).await?;
-        let (id, grant) = (created.access_key_id, vec![Right::Read, Right::Write, Right::Owner]);
+        let (id, grant) = (created.access_key_id, ALL_RIGHTS.to_vec());
         let request = GrantRequest { access_key_id: id.clone(), grant, revoke: Vec::new() };
         self.admin.call(endpoints::CHANGE_GRANT, [bucket], &request).await?;
         Ok((created.owner_id, AccessKey { id, secret: created.secret_access_key }))
@@ -309,13 +310,20 @@ impl Cluster {
 
     /// Deletes the key or the account from [`Cluster::borrow_access`].
     #[boxed]
-    pub(super) async fn return_access(&self, owner: &str, name: &str) -> anyhow::Result<()> {
+    pub(super) async fn return_access(
+        &self,
+        (owner, bucket): (&str, &str),
+        name: &str,
+    ) -> anyhow::Result<()> {
         if unless(ErrorKind::NotFound, self.delete_keys(owner, name).await)?.is_some() {
             return Ok(());
         }
         for account in
             self.admin.get(endpoints::LIST_ACCOUNTS).await?.iter().filter(|it| it.name == name)
         {
+            let (access_key_id, revoke) = (account.access_key_id.clone(), ALL_RIGHTS.to_vec());
+            let request = GrantRequest { access_key_id, grant: Vec::new(), revoke };
+            self.admin.call(endpoints::CHANGE_GRANT, [bucket], &request).await?;
             let query = DeleteQuery { force: true };
             self.admin.call(endpoints::DELETE_KEY, [&account.access_key_id], &query).await?;
         }

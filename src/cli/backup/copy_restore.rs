@@ -269,7 +269,8 @@ impl Restore<'_> {
             _ => self.advance(&transfer, &account, job).await,
         };
         // A failed restore must leave neither a rule nor a key behind.
-        let released = [transfer.disconnect().await, pair.local.return_access(&owner, &loan).await];
+        let released =
+            [transfer.disconnect().await, pair.local.return_access((&owner, &into), &loan).await];
         result?;
         released.into_iter().collect::<anyhow::Result<()>>()?;
         self.record(job, Step::Finished).await

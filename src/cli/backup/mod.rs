@@ -155,11 +155,11 @@ impl Pair {
     #[boxed]
     async fn preview(
         &self,
-        file: ExportFile,
+        (file, later): (ExportFile, Option<ExportFile>),
         passphrase: String,
     ) -> anyhow::Result<(RestoreReport, RestoreRequest)> {
         let (passphrase, on_conflict) = (Some(passphrase), OnConflict::Keep);
-        let request = RestoreRequest { file, passphrase, on_conflict, dry_run: true };
+        let request = RestoreRequest { file, later, passphrase, on_conflict, dry_run: true };
         let report = self.local.admin.call(endpoints::IMPORT_CLUSTER, [], &request).await?;
         Ok((report, RestoreRequest { dry_run: false, ..request }))
     }

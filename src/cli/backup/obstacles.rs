@@ -50,21 +50,18 @@ const OBSTACLES: [Obstacle; 4] = [
 /// The order in which they return.
 const RETURN_ORDER: [&str; 4] = ["object-lock", "notification", "policy", "publicAccessBlock"];
 
-/// The start of the IDs of the statements in a [`closed_policy`].
+/// The ID of the statement in a [`closed_policy`].
 const CLOSED: &str = "QuorateRestoreInProgress";
 
 /// Returns the policy that stands in for one with a `Deny`. It admits only the root keys of `account`, which
 /// could remove any policy anyway.
 fn closed_policy(bucket: &str, account: &str) -> String {
     let resources = [format!("arn:aws:s3:::{bucket}"), format!("arn:aws:s3:::{bucket}/*")];
-    let statements = [("Account", account), ("Type", "Account")].map(|(property, value)| {
-        json!({
-            "Sid": format!("{CLOSED}{property}"), "Effect": "Deny", "Principal": "*", "Action": "s3:*",
-            "Resource": resources,
-            "Condition": {"StringNotEquals": {format!("aws:Principal{property}"): value}},
-        })
+    let statement = json!({
+        "Sid": CLOSED, "Effect": "Deny", "Principal": "*", "Action": "s3:*", "Resource": resources,
+        "Condition": {"StringNotEquals": {"aws:userid": account}},
     });
-    json!({"Version": "2012-10-17", "Statement": statements}).to_string()
+    json!({"Version": "2012-10-17", "Statement": [statement]}).to_string()
 }
 
 impl Pair {

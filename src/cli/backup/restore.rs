@@ -29,6 +29,7 @@ use super::{Pair, PairArgs, show};
 
 /// The value of `--to` for the last saved state.
 const LATEST: &str = "latest";
+const REVOKED: &str = "keys that were revoked later may work again";
 
 #[derive(Args, Debug)]
 pub(crate) struct RestoreArgs {
@@ -236,9 +237,6 @@ impl RestoreArgs {
         let (later, doubt) = match later {
             Err(error) if error.is_transient() => return Err(error.into()),
             Err(error) => (None, Some(error.to_string())),
-            Ok(Some(later)) if snapshot.is_none() => {
-                (Some(later), Some("the backup is from version 0.4.0".to_owned()))
-            }
             Ok(later) => {
                 let doubt = later.as_ref().and_then(|it| it.doubts.first().cloned());
                 (later, doubt)
@@ -302,6 +300,15 @@ impl RestoreArgs {
 }
 
 impl Past {
+    /// Returns the last manifest of a backup that version 0.4.0 began.
+    #[boxed]
+    async fn later_manifest(&self, pair: &Pair) -> anyhow::Result<Option<Manifest>> {
+        match &self.later {
+            Some(it) => Ok(Some(Manifest::read(&it.provider, &it.commit).await?)),
+            None => pair.inventory.latest_manifest().await,
+        }
+    }
+
     /// Fills `summary` with the plan, and returns the buckets that come from the archive.
     #[boxed]
     async fn plan(
@@ -360,9 +367,7 @@ impl Past {
             summary.doubts = doubts(snapshot, time, &archived, parts);
         }
         let doubt = self.doubt.iter().filter(|_| args.bucket.is_none());
-        summary
-            .doubts
-            .extend(doubt.map(|it| format!("keys that were revoked later may work again: {it}")));
+        summary.doubts.extend(doubt.map(|it| format!("{REVOKED}: {it}")));
         Ok(archived)
     }
 
@@ -389,20 +394,30 @@ impl Past {
                 let request =
                     RestoreBackupRequest { copies, ..args.request(self, archived, stage)? };
                 let started = pair.start_restore(snapshot, request).await?;
-                summary.withheld = started.withheld;
                 summary.doubts.extend(started.doubt.filter(|_| dry_run));
                 started.settings
             }
             None => {
-                let (plan, request) = pair
-                    .preview(self.manifest.export.clone(), args.pair.access.passphrase()?)
-                    .await?;
+                let preview = async |later| {
+                    let files = (self.manifest.export.clone(), later);
+                    pair.preview(files, args.pair.access.passphrase()?).await
+                };
+                let later = self.later_manifest(pair).await?.map(|it| it.export);
+                // An attacker may have written the later one, and must not be able to prevent the restore.
+                let (plan, request) = match Box::pin(preview(later)).await {
+                    Ok(checked) => checked,
+                    Err(error) => {
+                        summary.doubts.extend(dry_run.then(|| format!("{REVOKED}: {error:#}")));
+                        Box::pin(preview(None)).await?
+                    }
+                };
                 if !dry_run {
                     pair.local.admin.call(endpoints::IMPORT_CLUSTER, [], &request).await?;
                 }
                 plan
             }
         };
+        summary.withheld.clone_from(&settings.withheld);
         if dry_run && has_settings {
             show(export::render_entries(&settings).trim_end());
         }

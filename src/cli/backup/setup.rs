@@ -245,7 +245,7 @@ impl Setup<'_> {
             None
         };
         let Some(manifest) = manifest else { return Ok(()) };
-        let opened = self.pair.preview(manifest.export, passphrase.to_owned()).await;
+        let opened = self.pair.preview((manifest.export, None), passphrase.to_owned()).await;
         unless(ErrorKind::Invalid, opened)?.map(drop).context(failure)
     }
 

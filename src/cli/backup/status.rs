@@ -124,9 +124,13 @@ async fn save_everything(admin: &AdminClient) -> anyhow::Result<()> {
     let (status, is_saved) = save(admin, PENDING, Some(PATIENCE)).await?;
     let problem = status.buckets.iter().find_map(|it| it.problem.as_deref());
     if !is_saved || !copies.is_empty() || problem.is_some() {
+        let pending = status.buckets.iter().map(|it| it.pending).sum::<u64>();
         bail!(
-            "the backup was not stopped, because it lacks {}: {}; wait, or give them up with --force",
-            counted(status.buckets.iter().map(|it| it.pending).sum::<u64>(), "pending change"),
+            "the backup was not stopped, because it {}: {}; wait, or give them up with --force",
+            match pending {
+                0 => "may lack changes".to_owned(),
+                _ => format!("lacks {}", counted(pending, "pending change")),
+            },
             problem.or(status.settings_problem.as_deref()).unwrap_or("it is still copying")
         );
     }

@@ -263,7 +263,9 @@ async fn last_manifest(
     let manifest =
         if pair.backup.provided.is_none() { pair.inventory.manifest(None).await? } else { None };
     let manifest = manifest.context("the backup is empty")?;
-    pair.preview(manifest.export.clone(), passphrase).await.context("cannot open the settings")?;
+    pair.preview((manifest.export.clone(), None), passphrase)
+        .await
+        .context("cannot open the settings")?;
     Ok((manifest, None))
 }
 

@@ -25,6 +25,8 @@ use super::index::{Index, PAGE_ROWS};
 
 /// The size up to which the data of many items is read at once, in bytes.
 const SMALL_BYTES_MAX: u64 = 256 << 10;
+/// The size from which a piece keeps its end when its object grows, in bytes.
+const KEPT_BYTES_MIN: usize = 256 << 10;
 const CONCURRENT_READS: usize = 64;
 /// The number of small items between two looks at the clock.
 const BATCH_ITEMS: usize = 256;
@@ -255,11 +257,15 @@ impl Round<'_> {
     ) -> Result<(), ArchiveError> {
         let mut pieces = live.open(self.catalog, bucket, new.length()).await?;
         while new.length() < live.length() {
-            let piece = pieces.take(BLOB_BYTES).await?;
+            let known = old.and_then(|it| it.body.get(new.body.len()));
+            // An object that has grown keeps the ends of its pieces, or it would upload the last one again.
+            let has_grown = old.is_some_and(|it| it.length() < live.length());
+            let kept =
+                known.map(|it| it.size as usize).filter(|it| has_grown && *it >= KEPT_BYTES_MIN);
+            let piece = pieces.take(kept.unwrap_or(BLOB_BYTES)).await?;
             if piece.is_empty() {
                 return Err(short_read().into());
             }
-            let known = old.and_then(|it| it.body.get(new.body.len()));
             new.body.push(self.packer.add(piece, known).await?);
             if self.is_over() {
                 break;

@@ -376,7 +376,13 @@ impl Pass {
         let bucket = self.job.id.and_then(|id| catalog.registry().bucket_by_id(id));
         let (bucket, provider) =
             (bucket.ok_or(quorate_catalog::CatalogError::NoSuchBucket)?, self.provider.clone());
-        let to = Destination { catalog, provider: &provider, bucket: &bucket, mode: self.job.mode };
+        let to = Destination {
+            catalog,
+            provider: &provider,
+            bucket: &bucket,
+            mode: self.job.mode,
+            generation: self.job.generation,
+        };
         let batch = Box::pin(self.batch(&to)).await?;
         let end = batch.end.clone();
         match self.job.mode {

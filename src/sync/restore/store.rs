@@ -22,7 +22,7 @@ use quorate_values::{EntryRestore, SavedEntry, Values as _};
 use crate::archive::live::{self, Live};
 use crate::archive::{ArchiveError, Facts, Item, Provider};
 
-use super::job::RestoreMode;
+use super::job::{Job, RestoreMode};
 
 pub(super) type Data = BoxStream<'static, Result<Bytes, ArchiveError>>;
 
@@ -59,9 +59,18 @@ pub(super) struct Destination<'a> {
     pub(super) provider: &'a Provider,
     pub(super) bucket: &'a BucketRecord,
     pub(super) mode: RestoreMode,
+    /// The generation of the job.
+    pub(super) generation: u64,
 }
 
 impl Destination<'_> {
+    /// Fails if a command has cancelled or replaced the job, since a batch can take long.
+    fn check_job(&self) -> Result<(), ArchiveError> {
+        let job = Job::of(self.catalog.registry(), self.bucket.name.as_str());
+        let own = job.filter(|it| it.generation == self.generation);
+        own.map(drop).ok_or_else(|| ArchiveError::Other("the restore was cancelled".to_owned()))
+    }
+
     async fn encryption(
         &self,
         key: &Key,
@@ -159,6 +168,7 @@ impl Destination<'_> {
             } else {
                 EntryRestore::New { overwrites }
             };
+            self.check_job()?;
             return Ok(self.catalog.kv().restore_entry((self.bucket, key), saved, how).await?);
         };
         let started_at = self.catalog.coordinator().context().now();
@@ -176,6 +186,7 @@ impl Destination<'_> {
             }
             _ => (RestoredPlace::New { overwrites }, ChangeSource::Client),
         };
+        self.check_job()?;
         let catalog = self.catalog.with_context(WriteContext::of(source));
         Ok(catalog.commit_restored((self.bucket, key), place, new, started_at).await?)
     }
@@ -183,6 +194,7 @@ impl Destination<'_> {
     /// Deletes the current object or the entry at `position`.
     #[boxed]
     pub(super) async fn delete(&self, position: &Position) -> Result<(), ArchiveError> {
+        self.check_job()?;
         match position {
             Position::Version(key, _) => {
                 self.catalog.delete_object(self.bucket, key, <_>::default()).await?;

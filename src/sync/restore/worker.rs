@@ -80,7 +80,9 @@ impl Restorer {
         };
         let result = self.advance(&job).await;
         if let Err(error) = &result {
-            let mut failed = Job::clone(&Job::of(registry, &job.status.bucket).unwrap_or(job));
+            let stored =
+                Job::of(registry, &job.status.bucket).filter(|it| it.generation == job.generation);
+            let mut failed = Job::clone(&stored.unwrap_or(job));
             self.retries.insert(
                 failed.status.bucket.clone(),
                 catalog.coordinator().context().clock.monotonic() + RETRY_DELAY,

@@ -110,8 +110,7 @@ async fn restore(
         prepared.resume_lifecycle(registry).await.map_err(archive_error)?;
     }
     Ok(StartedRestore {
-        settings: RestoreReport { dry_run, entries: plan.entries },
-        withheld,
+        settings: RestoreReport { dry_run, entries: plan.entries, withheld },
         doubt,
     })
 }

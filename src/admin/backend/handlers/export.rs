@@ -1,5 +1,6 @@
 //! The handlers for the export and import of buckets, settings, identities and keys.
 
+use quorate_registry::backup::withhold_later_revocations;
 use quorate_registry::{ExportError, ExportFile};
 
 use super::sites::registry_error;
@@ -34,14 +35,20 @@ async fn export(Call { control, input, .. }: Call<0, ExportRequest>) -> ApiResul
 }
 
 async fn import(Call { control, input, .. }: Call<0, RestoreRequest>) -> ApiResult<RestoreReport> {
-    let RestoreRequest { file, passphrase, on_conflict, dry_run } = input?;
+    let RestoreRequest { file, later, passphrase, on_conflict, dry_run } = input?;
     let (registry, _) = control.identity_registry()?;
     if let Some(reason) = registry.unready() {
         return Err(AdminError::new(ErrorKind::Unavailable, reason).next("quorate status"));
     }
     let other_secret = passphrase.as_deref().and_then(cipher_of_secret);
     let entries = registry.open_export(&file, passphrase.as_deref(), other_secret.as_ref()).await;
-    let entries = entries.map_err(export_error)?;
+    let (mut entries, mut withheld) = (entries.map_err(export_error)?, Vec::new());
+    if let Some(later) = later {
+        let later =
+            registry.open_export(&later, passphrase.as_deref(), other_secret.as_ref()).await;
+        let entropy = &*control.node.coordinator.context().entropy;
+        withheld = withhold_later_revocations(&mut entries, &later.map_err(export_error)?, entropy);
+    }
     // A dry run revives nothing, so it also works while the principal is unreachable.
     let plan = match dry_run {
         false => control.sites.plan_import(entries, on_conflict).await?,
@@ -62,5 +69,5 @@ async fn import(Call { control, input, .. }: Call<0, RestoreRequest>) -> ApiResu
     if !dry_run {
         registry.restore(&plan).await.map_err(|error| registry_error(&error))?;
     }
-    Ok(RestoreReport { dry_run, entries: plan.entries })
+    Ok(RestoreReport { dry_run, entries: plan.entries, withheld })
 }
