@@ -8,14 +8,17 @@ use quorate_simulation::scenario::sites::rehearse;
 /// The operations that the operator never issues, each with the reason.
 const EXCLUDED: &[(&str, &str)] = &[
     ("CANCEL_PLAN", "it is a preview and changes nothing"),
+    ("CANCEL_RESTORE", "it only removes the record of a job"),
     ("CHANGE_SERVER_DISK", "it starts or stops a process, and no supervisor is simulated"),
     ("COMPARE_MIGRATION", "the operator of the tests in `migration` issues it"),
     ("FINISH_MIGRATION", "the operator of the tests in `migration` issues it"),
     ("OK_TO_STOP", "it changes nothing, and the gray failures judge its result"),
     ("PLAN_WITH", "it is a preview and changes nothing"),
     ("RECORD_BACKUP_TEST", "the operator of the tests in `backups` issues it"),
+    ("SAVE_BACKUP", "the operator of the tests in `backups` issues it"),
     ("SET_BACKUP", "the operator of the tests in `backups` issues it"),
     ("START_MIGRATION", "the operator of the tests in `migration` issues it"),
+    ("START_RESTORE", "the operator of the tests in `backups` issues it"),
     ("STOP_BACKUP", "the attacker of the tests in `backups` issues it"),
     ("TRACE", "it only observes requests"),
     ("sts:AssumeRoleWithLDAPIdentity", "it stores nothing, and no directory is simulated"),

@@ -170,6 +170,7 @@ pub struct Deployment {
     pub time: WorldTime,
     /// A wall clock without skew.
     pub clock: Arc<dyn Clock>,
+    wall: Arc<WallClock>,
     /// The clusters, in the order in which they were given.
     pub clusters: Vec<Site>,
 }
@@ -196,9 +197,10 @@ impl Deployment {
         (config, options): (&Config, WorldOptions),
     ) -> anyhow::Result<Self> {
         let time = WorldTime::begin();
-        let clock = Arc::new(SimClock::boot(Arc::new(WallClock::new(time))));
+        let wall = Arc::new(WallClock::new(time));
+        let clock = Arc::new(SimClock::boot(Arc::clone(&wall)));
         let internet = Internet::new(seed.of("internet"), time);
-        let mut deployment = Self { internet, time, clock, clusters: Vec::new() };
+        let mut deployment = Self { internet, time, clock, wall, clusters: Vec::new() };
         // All worlds are created before time passes, so that their wall clocks agree.
         for (number, &(name, cluster)) in (0..u8::MAX).zip(clusters).rev() {
             let world = World::numbered(number, seed.of(name), options);
@@ -215,6 +217,21 @@ impl Deployment {
         }
         self.time.sleep(Duration::from_secs(3)).await;
         Ok(())
+    }
+
+    /// Cuts the power of all machines, and starts them again when `duration` has passed on every wall clock.
+    pub fn skip(&self, duration: Duration) {
+        let millis = i64::try_from(duration.as_millis()).unwrap_or(i64::MAX);
+        self.wall.jump(millis);
+        for site in &self.clusters {
+            let world = site.cluster.world();
+            site.kill();
+            for wall in world.nodes().into_iter().filter_map(|node| world.wall(node)) {
+                wall.jump(millis);
+                wall.mark_synchronized();
+            }
+            site.start();
+        }
     }
 
     fn create_site(

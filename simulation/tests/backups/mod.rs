@@ -2,6 +2,7 @@
 //! time with the commands that ship. `BACKUP_SEEDS=FIRST..END` selects other seeds.
 
 mod attacker;
+mod retention;
 pub(crate) mod workload;
 
 use std::path::Path;
@@ -161,7 +162,7 @@ impl Run<'_> {
     }
 }
 
-fn run(seed: Seed) {
+fn run(seed: Seed, story: impl AsyncFn(&Run<'_>)) {
     let files = tempfile::tempdir().unwrap();
     simulate(Box::pin(async {
         let mut one = ClusterOptions { nodes: 1, partitions: 8, ..ClusterOptions::default() };
@@ -173,18 +174,25 @@ fn run(seed: Seed) {
         let deployment =
             Deployment::start(seed, &clusters, (&Config::default(), world)).await.unwrap();
         let [source, backup, fresh] = [0, 1, 2].map(|it| &deployment.clusters[it]);
-        Box::pin(
-            Run { seed, deployment: &deployment, source, backup, fresh, files: files.path() }.run(),
-        )
-        .await;
+        let run = Run { seed, deployment: &deployment, source, backup, fresh, files: files.path() };
+        Box::pin(story(&run)).await;
         assert_eq!(deployment.shut_down(), Vec::<String>::new());
     }))
     .unwrap();
 }
 
-#[test]
-fn restore_equals_the_state_before_the_attack() {
+fn seeds() -> impl Iterator<Item = Seed> {
     let seeds = std::env::var("BACKUP_SEEDS").unwrap_or_else(|_| "1..3".to_owned());
     let (first, end) = seeds.split_once("..").unwrap();
-    (first.parse().unwrap()..end.parse().unwrap()).for_each(|it| run(Seed(it)));
+    (first.parse().unwrap()..end.parse().unwrap()).map(Seed)
+}
+
+#[test]
+fn restore_equals_the_state_before_the_attack() {
+    seeds().for_each(|seed| run(seed, async |it| it.run().await));
+}
+
+#[test]
+fn archive_keeps_each_state_of_its_retention_through_crashes_and_frees_the_others() {
+    seeds().for_each(|seed| run(seed, async |it| it.outlast_retention().await));
 }
