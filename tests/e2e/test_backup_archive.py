@@ -166,6 +166,26 @@ def test_small_objects_share_requests_and_no_body_is_sent_twice_or_in_the_clear(
         assert not [it for it in (b"payroll", b"confidential", LARGE[:32], b"correct horse") if it in seen], name
 
 
+@pytest.mark.lengthy
+def test_a_drill_that_writes_the_same_archive_does_not_hide_production(archive: Archive, new_node: NewNode) -> None:
+    old, drill, key = archive.production, new_node(), archive.production.cluster.key
+    archive.run(old, "setup")
+    archive.run(drill, "restore", "--to", "latest")
+    archive.run(drill, "setup")
+    end_second()
+    old.s3().put_object(**PHOTOS, Key="later", Body=b"later")
+    archive.save(old)
+    expected = GOOD | {"later": b"later"}
+
+    archive.run(old, "restore", "photos", "--in-place", "--force", "--to", "latest")
+    assert contents(old.s3(), "photos") == expected
+    new, lineage = new_node(), status(old)["lineage"]
+    assert f"--lineage {lineage}" in archive.run(new, "restore", "--to", "latest", code=1)
+    archive.alone("list", "photos", code=1)
+    archive.run(new, "restore", "--to", "latest", "--lineage", lineage)
+    assert contents(new.s3(key), "photos") == expected
+
+
 def test_files_are_listed_and_fetched_without_a_cluster(archive: Archive) -> None:
     node, s3, file = archive.production, archive.production.s3(), archive.folder / "fetched"
     s3.put_bucket_versioning(**PHOTOS, VersioningConfiguration=ENABLED)

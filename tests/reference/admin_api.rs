@@ -65,6 +65,7 @@ const PATH_PARAMETERS: [(&str, &str, &str); 14] = [
     ("/v1/accounts/{account}/policies/{name}", "name", "The policy's name or ARN."),
     ("/v1/accounts/{account}/oidc-providers/{name}", "name", "The provider's URL or ARN."),
     ("/v1/accounts/{account}/access-keys/{name}", "name", "The access key ID."),
+    ("/v1/backup/restores/{bucket}", "bucket", "The name of the restored bucket."),
     ("/v1/buckets/{name}", "name", "The bucket name."),
     ("/v1/targets/{name}", "name", "The target's name."),
     ("/v1/keys/{id}", "id", "The access key ID."),

@@ -14,7 +14,7 @@ use super::{Run, urls};
 const ARCHIVE: &str = "archive";
 const DAY: Duration = Duration::from_secs(86_400 + 600);
 const DAYS: usize = 6;
-const RETENTION_DAYS: usize = 2;
+const RETENTION_DAYS: usize = 3;
 
 impl Run<'_> {
     async fn crash_one_of(&self, site: &Site, seed: Seed) {
@@ -89,7 +89,7 @@ impl Run<'_> {
         let refusal = self.command(self.fresh, &expired).await.unwrap_err();
         assert!(refusal.to_string().contains("has nothing from"), "{refusal:#}");
         self.command(self.fresh, "restore --to latest").await.unwrap();
-        for (day, (model, time)) in days.iter().enumerate().skip(DAYS - RETENTION_DAYS) {
+        for (day, (model, time)) in days.iter().enumerate().skip(DAYS + 1 - RETENTION_DAYS) {
             for (bucket, expected) in BUCKETS.iter().zip(model) {
                 let name = format!("{}-{day}", bucket.name);
                 let restore = format!("restore {} --as {name} --to @{time}", bucket.name);

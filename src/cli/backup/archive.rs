@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, bail, ensure};
 use http::Method;
 
 use quorate_admin::admin_api::{StartedRestore, endpoints};
@@ -16,6 +16,8 @@ use quorate_sync::backup::{BackupStatus, SaveBackupRequest};
 use quorate_sync::restore::RestoreBackupRequest;
 
 use crate::client::AdminClient;
+use crate::table::format_time;
+use crate::terminal::escape;
 
 use super::cluster::{configure, read};
 use super::store::{Store, reader_statements};
@@ -73,8 +75,12 @@ pub(super) async fn save(
 
 impl Store {
     #[boxed]
-    pub(super) async fn history(&self) -> anyhow::Result<History> {
-        Ok(History::list(self.s3(self.archive_bucket())?).await?)
+    pub(super) async fn history(&self, lineage: Option<&str>) -> anyhow::Result<History> {
+        let mut history = History::list(self.s3(self.archive_bucket())?).await?;
+        if let Some(lineage) = lineage {
+            ensure!(history.select(lineage), "the archive has no lineage {lineage:?}");
+        }
+        Ok(history)
     }
 
     /// Creates the archive's bucket unless it exists. Most providers can enable object lock only now.
@@ -140,7 +146,29 @@ impl Store {
     }
 }
 
+/// Fails if `snapshot` may be that of another cluster than the operator means.
+pub(super) fn ensure_unrivalled(history: &History, snapshot: &Snapshot) -> anyhow::Result<()> {
+    let Some(rival) = history.rival_of(&snapshot.name) else { return Ok(()) };
+    bail!(
+        "two clusters have written this archive at the same time; add --lineage {} for the earlier one, which \
+         saved until {}, or --lineage {} for the one that was set up later",
+        escape(&rival.lineage),
+        format_time(rival.time.0),
+        escape(&snapshot.name.lineage)
+    )
+}
+
 impl Pair {
+    /// Lists the commits. A cluster that writes the archive reads its own ones, and not those of a later drill.
+    #[boxed]
+    pub(super) async fn history(&self) -> anyhow::Result<History> {
+        let mut history = self.backup.history(self.lineage.as_deref()).await?;
+        if self.lineage.is_none() {
+            history.select(&self.local.admin.get(endpoints::GET_BACKUP).await?.lineage);
+        }
+        Ok(history)
+    }
+
     fn reader_name(&self) -> String {
         backup_label(&self.local.id).replacen("backup", "reader", 1)
     }

@@ -42,10 +42,11 @@ pub(super) fn doubts(
     }
     limits.extend(has_settings.then(|| (snapshot.settings_until(), "the settings".to_owned())));
     limits.extend(has_copies.then(|| (snapshot.reported_until(), "the exact copies".to_owned())));
-    if let Some((until, first)) = limits.iter().filter(|it| it.0 < needed).min() {
+    limits.retain(|it| it.0 < needed);
+    if let Some(until) = limits.iter().map(|it| it.0).min() {
+        let names = Vec::from_iter(limits.into_iter().map(|it| it.1)).join(", ");
         doubts.push(format!(
-            "the backup of {first} is known to be complete only until {}, so later changes may be missing; \
-             '--to latest', or no --at, selects the last saved state",
+            "the backup of {names} is known to be complete only until {}, so changes after that may be missing",
             format_time(until.0)
         ));
     }

@@ -23,7 +23,7 @@ use crate::table::{Table, format_time};
 use crate::terminal::{self, escape, escape_json};
 use crate::{Environment, OutputFormat};
 
-use super::archive::prompt_cut;
+use super::archive::{ensure_unrivalled, prompt_cut};
 use super::archive_restore::doubts;
 use super::store::Store;
 use super::{AccessArgs, show};
@@ -89,9 +89,11 @@ impl StateArgs {
             .transpose()?;
         let mut profile = self.access.profile(environment)?;
         profile.admin = None;
-        let history = Store::connect(profile).await?.history().await?;
+        let history =
+            Store::connect(profile).await?.history(self.access.lineage.as_deref()).await?;
         let snapshot = history.open(&self.access.passphrase()?, time.map(prompt_cut)).await?;
         let snapshot = snapshot.context("the archive has nothing from that time")?;
+        ensure_unrivalled(&history, &snapshot)?;
         show(&format!("Reading the state of {}.", format_time(snapshot.name.time.0)));
         let buckets =
             Vec::from_iter(bucket.map(|it| RestoredBucket { from: it.clone(), into: it.clone() }));

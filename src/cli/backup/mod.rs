@@ -80,6 +80,10 @@ struct AccessArgs {
     /// File whose first line is the passphrase of the backup [default: QUORATE_EXPORT_PASSPHRASE]
     #[arg(long, value_name = "FILE")]
     passphrase_file: Option<PathBuf>,
+    /// Series of commits to read if several clusters write the archive [default: that of this cluster, or the
+    /// newest]
+    #[arg(long, value_name = "ID")]
+    lineage: Option<String>,
 }
 
 impl AccessArgs {
@@ -121,6 +125,8 @@ struct Pair {
     local: Cluster,
     backup: Store,
     inventory: Inventory,
+    /// The value of `--lineage`.
+    lineage: Option<String>,
 }
 
 impl Pair {
@@ -143,7 +149,7 @@ impl Pair {
             args.access.backup.display()
         );
         let inventory = Inventory::new(&backup)?;
-        Ok(Self { local, backup, inventory })
+        Ok(Self { local, backup, inventory, lineage: args.access.lineage.clone() })
     }
 
     /// Returns the current second, in Unix time.

@@ -21,7 +21,7 @@ use crate::table::format_time;
 use crate::terminal::{escape, escape_lines};
 use crate::{OutputFormat, export};
 
-use super::archive::{PATIENCE, PENDING, prompt_cut, save};
+use super::archive::{PATIENCE, PENDING, ensure_unrivalled, prompt_cut, save};
 use super::archive_restore::{doubts, follow};
 use super::copy_restore::{Job, Restore};
 use super::inventory::Step;
@@ -176,7 +176,8 @@ fn render(summary: &Summary) -> String {
     text += &match (summary.dry_run, &summary.settings_from) {
         (true, _) => format!("Next: repeat the command with --to '{to}' and without --dry-run\n"),
         (false, Some(_)) => {
-            "Next: replace exposed keys, and run 'quorate backup setup'\n".to_owned()
+            "Next: unless this is a drill, replace exposed keys, and run 'quorate backup setup'\n"
+                .to_owned()
         }
         (false, None) if summary.buckets.is_empty() || summary.has_settings => String::new(),
         (false, None) => "The bucket's other settings were not restored.\n".to_owned(),
@@ -227,11 +228,12 @@ impl RestoreArgs {
         {
             save(&pair.local.admin, PENDING, Some(PATIENCE)).await?;
         }
-        let history = pair.backup.history().await?;
+        let history = pair.history().await?;
         let snapshot = match self.resumed(pair).await? {
             Some(time) => history.until(time).open(&passphrase, None).await?,
             None => history.open(&passphrase, cut).await?,
         };
+        snapshot.iter().try_for_each(|it| ensure_unrivalled(&history, it))?;
         let is_last = history.names().next_back() == snapshot.as_ref().map(|it| &it.name);
         let later = if is_last { Ok(None) } else { history.open(&passphrase, None).await };
         let (later, doubt) = match later {

@@ -225,7 +225,7 @@ impl Setup<'_> {
         );
         let failure =
             "the passphrase does not open the backup's last settings; to change it, add --force";
-        let snapshot = match self.pair.backup.history().await?.open(passphrase, None).await {
+        let snapshot = match self.pair.history().await?.open(passphrase, None).await {
             Err(ArchiveError::Passphrase) => bail!(failure),
             Err(error) if error.is_transient() => return Err(error.into()),
             opened => opened.ok().flatten(),
@@ -434,13 +434,13 @@ impl Setup<'_> {
     #[boxed]
     async fn finish_archive(&self, source: &Source, summary: &mut Summary) -> anyhow::Result<u64> {
         summary.remarks.extend(self.pair.backup.expire_deleted_files(source.retention_days).await?);
-        let history = self.pair.backup.history().await?;
+        let history = self.pair.history().await?;
         let Some(last) = history.names().next_back() else { return Ok(0) };
         let earlier = BTreeSet::from_iter(
             history.names().map(|it| &it.lineage).filter(|it| **it != last.lineage),
         );
         summary.remarks.extend(earlier.into_iter().map(|it| {
-            format!("The earlier history in archive/*/{}/ has no source now. Delete it when you no longer need it.", escape(it))
+            format!("The earlier history in archive/*/{}/ is not continued by this cluster. Delete it when no cluster writes or needs it.", escape(it))
         }));
         let first = history
             .names()

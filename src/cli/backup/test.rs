@@ -252,7 +252,7 @@ async fn last_manifest(
     summary: &mut Summary,
 ) -> anyhow::Result<(Manifest, Option<Snapshot>)> {
     let passphrase = args.pair.access.passphrase()?;
-    if let Some(snapshot) = pair.backup.history().await?.open(&passphrase, None).await? {
+    if let Some(snapshot) = pair.history().await?.open(&passphrase, None).await? {
         let manifest = Manifest::read(&snapshot.provider, &snapshot.commit).await;
         if let Err(ArchiveError::Damaged(path)) = &manifest {
             summary.damaged.push(path.clone());

@@ -23,6 +23,8 @@ const SKIPPED_MAX: usize = 16;
 pub struct History {
     client: S3Client,
     commits: BTreeMap<CommitName, u64>,
+    /// The lineage that is known to be the right one.
+    selected: Option<String>,
 }
 
 /// An opened commit.
@@ -60,12 +62,36 @@ impl History {
             let arrived = commits.entry(name).or_insert(u64::MAX);
             *arrived = (file.last_modified.0 / 1_000).min(*arrived);
         }
-        Ok(Self { client, commits })
+        Ok(Self { client, commits, selected: None })
     }
 
     /// Iterates over the names, ordered by lineage and time.
     pub fn names(&self) -> impl DoubleEndedIterator<Item = &CommitName> {
         self.commits.keys()
+    }
+
+    /// Drops the lineages that began after `lineage`. Returns false, and drops nothing, if it has no commit.
+    pub fn select(&mut self, lineage: &str) -> bool {
+        let exists = self.names().any(|it| it.lineage == lineage);
+        if exists {
+            self.commits.retain(|it, _| it.lineage.as_str() <= lineage);
+            self.selected = Some(lineage.to_owned());
+        }
+        exists
+    }
+
+    /// Returns the last commit of an earlier lineage that was still written after that of `chosen` had begun.
+    /// Only the operator knows whether the later cluster was a drill or a replacement.
+    #[must_use]
+    pub fn rival_of(&self, chosen: &CommitName) -> Option<&CommitName> {
+        let own = self.commits.iter().filter(|it| it.0.lineage == chosen.lineage);
+        let began =
+            own.map(|it| it.1).min().filter(|_| self.selected.as_ref() != Some(&chosen.lineage))?;
+        self.commits
+            .iter()
+            .rev()
+            .find(|it| it.0.lineage < chosen.lineage && it.1 > began)
+            .map(|it| it.0)
     }
 
     /// Returns the history without the commits after `time`.
@@ -74,6 +100,7 @@ impl History {
         let commits = self.commits.iter().filter(|it| it.0.time <= time);
         Self {
             client: self.client.clone(),
+            selected: self.selected.clone(),
             commits: commits.map(|it| (it.0.clone(), *it.1)).collect(),
         }
     }

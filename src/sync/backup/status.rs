@@ -87,6 +87,8 @@ pub struct BackupStatus {
     pub settings_problem: Option<String>,
     /// The time of the archive's last commit, in Unix milliseconds; `null` if it has none.
     pub saved_unix_ms: Option<u64>,
+    /// The series of commits that this cluster writes.
+    pub lineage: String,
     /// The number of saves that were requested.
     pub requested_saves: u64,
     /// The number of those that are done.
@@ -215,6 +217,7 @@ pub fn backup_status(catalog: &Catalog) -> BackupStatus {
             .clone()
             .or(state.omitted.as_ref().map(|it| format!("the node cannot decrypt the {it}"))),
         saved_unix_ms,
+        lineage: state.lineage.clone(),
         requested_saves: plan.saves,
         finished_saves: state.saves,
         erasable: state.erasable.clone(),

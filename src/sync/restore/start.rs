@@ -196,9 +196,9 @@ impl RestoreBackupRequest {
                 ))),
             },
             (Some(_), Some(it)) if it.id.is_none() => Ok(new),
-            (Some(_), Some(_)) => {
-                Err(refusal(format!("bucket {into} is from a restore to another time; {beside}")))
-            }
+            (Some(_), Some(_)) => Err(refusal(format!(
+                "bucket {into} is from a finished restore to another time, which 'quorate backup status' shows; {beside}"
+            ))),
             (Some(_), None) => Err(refusal(format!("bucket {into} exists; {beside}"))),
         }
     }
