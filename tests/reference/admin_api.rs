@@ -52,7 +52,7 @@ const MONITORING: [(&str, &str, &str, &str); 7] = [
 ];
 
 /// The description of each path parameter, keyed by the path up to that parameter.
-const PATH_PARAMETERS: [(&str, &str, &str); 14] = [
+const PATH_PARAMETERS: [(&str, &str, &str); 15] = [
     (
         "/v1/accounts/{account}",
         "account",
