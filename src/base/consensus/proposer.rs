@@ -407,7 +407,9 @@ where
             Intent::Change(change) => Some(change.apply(base.cell.content.as_ref())),
         };
         match decision {
-            Some(Decision::Write(_)) if self.keeps_base() && !support.may_retain => {
+            Some(Decision::Write(_))
+                if (self.keeps_base() || self.may_be_tied()) && !support.may_retain =>
+            {
                 self.send_accept(ballot, base.cell, Purpose::CommitBase)
             }
             Some(Decision::Write(content)) => {
@@ -571,6 +573,13 @@ where
 
     const fn renews(&self) -> bool {
         matches!(self.intent, Intent::Renew)
+    }
+
+    /// Returns whether half of the voters may still hold an attempt that counts as not applied. They would
+    /// be a majority after one voter has left, so the base must replace it before the write is repeated (R3).
+    fn may_be_tied(&self) -> bool {
+        let config = &self.voter_config;
+        config.settles_ties() && self.attempts.iter().any(|it| !config.is_majority(&it.excluded()))
     }
 
     fn keeps_base(&self) -> bool {

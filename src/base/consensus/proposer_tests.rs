@@ -187,7 +187,7 @@ fn unclear_attempt_waits_for_the_third_replica() {
 /// Regression test for the seeds 731100020 and 731100024 of the scenario `available`.
 #[test]
 fn write_that_half_of_the_voters_deny_is_repeated_unless_the_other_half_can_serve_reads() {
-    let after = |voters: VoterConfig| {
+    let with_first = |voters: VoterConfig, accepted| {
         let (id, intent) = (OperationId::from_bytes([1; 16]), Intent::Write(Some(1)));
         let mut round: TestProposer = Proposer::new(ProductionRules, id, intent, Arc::new(voters));
         round.write_blind(Ballot::at(2));
@@ -195,7 +195,7 @@ fn write_that_half_of_the_voters_deny_is_repeated_unless_the_other_half_can_serv
         round.prepare(Ballot::at(9));
         let carried = [Ballot::at(2)].into();
         let testimony = Some(AttemptReport { denied: [].into(), carried, is_whole: true });
-        let (ballot, accepted) = (Ballot::at(9), accepted_value(4, 6));
+        let ballot = Ballot::at(9);
         round.handle(node(1), AcceptorResponse::Promised { ballot, accepted, testimony });
         round.handle(node(2), promise_with_evidence(accepted_value(4, 6), &[]));
         round.handle(node(3), promise_with_evidence(accepted_value(4, 6), &[]))
@@ -203,7 +203,11 @@ fn write_that_half_of_the_voters_deny_is_repeated_unless_the_other_half_can_serv
     let voters =
         |count: u8| VoterConfig::new(VoterConfigNumber(1), (1..=count).map(node).collect());
 
+    let after = |voters| with_first(voters, accepted_value(4, 6));
+
     assert_eq!(proposed_content(after(voters(4).without_half_reads())), Some(1));
+    let first = proposed_content(with_first(voters(4).without_half_reads(), accepted_value(2, 1)));
+    assert_eq!(first, Some(6), "nodes 1 and 4 would be a majority of three voters");
     assert_eq!(after(voters(4)), Step::Wait, "nodes 1 and 4 may have served a read");
     assert_eq!(after(voters(5).without_half_reads()), Step::Wait, "nodes 1, 4 and 5 may have it");
 }

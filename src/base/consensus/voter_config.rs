@@ -67,6 +67,11 @@ impl VoterConfig {
         self.voters.difference(lost).count() >= majority(self.voters.len())
     }
 
+    /// Returns whether fewer nodes than a majority can [block](Self::is_blocked_by) a value.
+    pub(super) fn settles_ties(&self) -> bool {
+        !self.allows_half_reads && self.voters.len().is_multiple_of(2)
+    }
+
     /// Returns whether the voters outside `nodes` are too few to decide a value or to serve a read.
     #[must_use]
     pub fn is_blocked_by(&self, nodes: &BTreeSet<NodeId>) -> bool {
