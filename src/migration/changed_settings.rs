@@ -107,12 +107,27 @@ pub(super) fn begin_copy(migration: &mut Migration, subjects: &[&String]) {
     for subject in subjects {
         let digest = if was_copied(migration, subject) { COPYING_DIGEST } else { ADDING_DIGEST };
         migration.fingerprints.insert((*subject).clone(), digest);
+        migration.namesakes.retain(|it| it != *subject);
     }
+}
+
+/// Records that `identities` belong to this cluster, so that no later change of the source replaces them.
+pub(super) fn note_namesakes(migration: &mut Migration, identities: &[(ImportedKind, String)]) {
+    for subject in identities.iter().map(|(kind, name)| subject_of(*kind, name)) {
+        migration.namesakes.retain(|it| *it != subject);
+        migration.namesakes.push(subject);
+    }
+}
+
+/// Returns whether the first copy of `subject` was interrupted.
+pub(super) fn was_begun(migration: &Migration, subject: &String) -> bool {
+    migration.fingerprints.get(subject) == Some(&ADDING_DIGEST)
 }
 
 /// Returns whether this cluster's state of `subject` is known to be a copy, which a later copy may replace.
 pub(super) fn was_copied(migration: &Migration, subject: &String) -> bool {
     migration.fingerprints.get(subject).is_some_and(|it| *it != ADDING_DIGEST)
+        && !migration.namesakes.contains(subject)
 }
 
 /// Makes `now` the known state of the `resolved` subjects, and of those that version 0.4.0 did not record.
@@ -280,8 +295,8 @@ mod tests {
     use quorate_sync::bucket_import::migration::{Migration, UNREADABLE, UNRECORDED};
 
     use super::{
-        Fingerprints, UNREADABLE_DIGEST, begin_copy, changed, give_up, note_losses, resolve,
-        was_copied,
+        Fingerprints, ImportedKind, UNREADABLE_DIGEST, begin_copy, changed, give_up, note_losses,
+        note_namesakes, resolve, was_copied,
     };
 
     /// The record of a takeover as version 0.4.0 stores it.
@@ -415,6 +430,17 @@ mod tests {
 
         resolve(&mut migration, Some(&users(&["ada", "bob"])), &subjects);
         assert!(was_copied(&migration, &subjects[1]));
+    }
+
+    #[test]
+    fn skipped_namesake_does_not_become_a_copy() {
+        let mut migration: Migration = serde_json::from_str(OLD_RECORD).unwrap();
+        let subjects = ["ada", "bob"].map(|it| format!("the user '{it}'"));
+
+        note_namesakes(&mut migration, &[(ImportedKind::User, "bob".to_owned())]);
+        resolve(&mut migration, Some(&users(&["ada", "bob"])), &subjects);
+
+        assert_eq!(subjects.each_ref().map(|it| was_copied(&migration, it)), [true, false]);
     }
 
     #[test]

@@ -14,7 +14,7 @@ use quorate_sync::bucket_import::migration::{LossKind, Migration, Stage};
 
 use super::bucket_plan::BucketPlan;
 use super::changed_settings::{
-    BUCKET_SUBJECT, CONFIG_SUBJECT, begin_copy, identity_of, was_copied,
+    BUCKET_SUBJECT, CONFIG_SUBJECT, begin_copy, identity_of, note_namesakes, was_begun, was_copied,
 };
 use super::inventory::Inventory;
 use super::start::{Migrator, identity_error, owner_of};
@@ -74,11 +74,17 @@ impl Migrator<'_> {
         let account = self.registry().account(owner).map_err(identity_error)?;
         let known = subjects.iter().filter(|it| was_copied(migration, it));
         let mut outdated: Vec<_> = known.filter_map(|it| identity_of(it)).collect();
+        // The secret identifies a user from an interrupted copy, whose rights the source may have revoked since.
+        let begun =
+            subjects.iter().filter(|it| was_begun(migration, it)).filter_map(|it| identity_of(it));
+        outdated.extend(
+            begun.filter(|it| it.0 == ImportedKind::User && plan.has_copy_of_user(&account, &it.1)),
+        );
         let mut selected = Vec::from_iter(subjects.iter().filter_map(|it| identity_of(it)));
         plan.select(&selected, &account);
         selected.retain(|it| !outdated.contains(it));
         plan.report_orphans(&selected, &account);
-        plan.skip_namesakes(&account, &outdated);
+        let namesakes = plan.skip_namesakes(&account, &outdated);
         self.check_identities(plan, owner, &outdated).await?;
         // The holders of a policy that can no longer be kept must not get a built-in one in its place.
         let mut lost = plan.skipped.clone();
@@ -97,7 +103,11 @@ impl Migrator<'_> {
         };
         let stored: Vec<_> =
             subjects.iter().filter(|it| identity_of(it).is_some_and(is_stored)).collect();
-        self.importer.edit_migration(Stage::Running, &|it| begin_copy(it, &stored)).await?;
+        let record = |it: &mut Migration| {
+            note_namesakes(it, &namesakes);
+            begin_copy(it, &stored);
+        };
+        self.importer.edit_migration(Stage::Running, &record).await?;
         self.store_identities(&plan.request, owner, &outdated).await
     }
 

@@ -25,7 +25,7 @@ use quorate_sync::bucket_import::{ImportError, Importer};
 use quorate_sync::sites::{Placements, Sites};
 
 use super::bucket_plan::BucketPlan;
-use super::changed_settings::BUCKET_SUBJECT;
+use super::changed_settings::{BUCKET_SUBJECT, note_namesakes};
 use super::inventory::{Inventory, Readers, label_of, source_of};
 use super::minio_config::MinioSettings;
 
@@ -218,11 +218,7 @@ impl Migrator<'_> {
             let existing = registry.bucket(plan.name.as_str()).filter(|it| !is_migrating(it));
             existing.inspect(|bucket| plan.list_inherited(&bucket.settings));
         }
-        if let Some(identities) = &mut inventory.identities {
-            identities
-                .skip_namesakes(&*registry.account(&owner.owner).map_err(identity_error)?, &[]);
-            self.check_identities(identities, &owner.owner, &[]).await?;
-        }
+        let namesakes = self.plan_identities(&mut inventory, &owner.owner).await?;
         let plan = inventory.plan(&self.event_targets(), &options.accepted);
         if !plan.unaccepted.is_empty() {
             return Ok(plan);
@@ -237,6 +233,7 @@ impl Migrator<'_> {
         }
         let mut record = Migration { selected, ..self.record_of(source, earlier, &plan) };
         record.regions.extend(inventory.regions.clone());
+        note_namesakes(&mut record, &namesakes);
         for (subject, digest) in &inventory.fingerprints {
             if record.stage == Stage::Preparing || subject.starts_with(BUCKET_SUBJECT) {
                 record.fingerprints.entry(subject.clone()).or_insert(*digest);
@@ -274,6 +271,18 @@ impl Migrator<'_> {
         inventory.not_kept.retain(|(kind, what)| {
             *kind == LossKind::Buckets && !earlier.not_kept.iter().any(|it| it.starts_with(what))
         });
+    }
+
+    /// Skips the identities that cannot be imported, and returns those whose names this cluster uses.
+    async fn plan_identities(
+        &self,
+        inventory: &mut Inventory,
+        owner: &OwnerId,
+    ) -> Result<Vec<(ImportedKind, String)>, ImportError> {
+        let Some(identities) = &mut inventory.identities else { return Ok(Vec::new()) };
+        let namesakes = identities
+            .skip_namesakes(&*self.registry().account(owner).map_err(identity_error)?, &[]);
+        self.check_identities(identities, owner, &[]).await.map(|()| namesakes)
     }
 
     fn record_of(

@@ -95,8 +95,12 @@ impl IamPlan {
     }
 
     /// Skips the entities whose names `account` uses for something else, because the import would merge
-    /// their rights. The `outdated` ones are its own earlier copies.
-    pub fn skip_namesakes(&mut self, account: &Account, outdated: &[(ImportedKind, String)]) {
+    /// their rights. The `outdated` ones are its own earlier copies. Returns the skipped ones.
+    pub fn skip_namesakes(
+        &mut self,
+        account: &Account,
+        outdated: &[(ImportedKind, String)],
+    ) -> Vec<(ImportedKind, String)> {
         let json = |text: &str| serde_json::from_str::<Value>(text).ok();
         let mut taken = Vec::new();
         for ImportedPolicy { name, document } in &self.request.policies {
@@ -119,8 +123,20 @@ impl IamPlan {
         }
         taken.retain(|(kind, name)| !outdated.contains(&(*kind, (*name).clone())));
         let reason = "the cluster has another one with this name; rename one of them";
-        let rejected = taken.into_iter().map(|(kind, name)| entity(kind, name, reason.to_owned()));
-        self.skip(rejected.collect());
+        let taken = Vec::from_iter(taken.into_iter().map(|(kind, name)| (kind, name.clone())));
+        self.skip(
+            taken.iter().map(|(kind, name)| entity(*kind, name, reason.to_owned())).collect(),
+        );
+        taken
+    }
+
+    /// Returns whether `account` has the user `name` with the secret that it has in this plan.
+    #[must_use]
+    pub fn has_copy_of_user(&self, account: &Account, name: &str) -> bool {
+        let user = self.request.users.iter().find(|it| it.name == name);
+        user.is_some_and(|user| {
+            account.key(name).is_ok_and(|it| it.secret.0 == user.secret_access_key)
+        })
     }
 
     /// Lists those of the `new` entities that the source no longer has, but `account` has. Each is either left

@@ -161,6 +161,9 @@ pub struct Migration {
     /// The digests of the source's settings and identities when they were copied, by subject.
     #[serde(default = "unrecorded")]
     pub fingerprints: SortedMap<String, u32>,
+    /// The subjects that were not copied, because this cluster has its own identities with their names.
+    #[serde(default)]
+    pub namesakes: Vec<String>,
     /// The subjects that the source has changed since then.
     #[serde(default = "only_unrecorded")]
     pub changed: Vec<String>,
@@ -181,7 +184,8 @@ impl Migration {
     pub fn new(source: SourceSpec, started: UnixMillis) -> Self {
         let (buckets, omitted_buckets, not_kept, readers, incomplete_buckets, error) =
             <_>::default();
-        let (selected, regions, fingerprints, changed, leftovers, drive_losses) = <_>::default();
+        let (selected, regions, fingerprints, namesakes, changed, leftovers, drive_losses) =
+            <_>::default();
         let (stage, started_unix_ms) = (Stage::Preparing, started.0);
         Self {
             source,
@@ -196,6 +200,7 @@ impl Migration {
             selected,
             regions,
             fingerprints,
+            namesakes,
             changed,
             leftovers,
             drive_losses,
