@@ -881,7 +881,7 @@ mod checker {
             "\nuse quorate_store::Disk;\n",
             &["src/base/ring/a.rs:3: base/ring (layer 2) imports"],
         );
-        check("network/net/a.rs", "fn f() { quorate_node::start() }", &["imports node (layer 15)"]);
+        check("network/net/a.rs", "fn f() { quorate_node::start() }", &["imports node (layer 16)"]);
         check(
             "network/net/a.rs",
             "use crate::{net::{Call, Frame}, client::Client};",
@@ -896,7 +896,7 @@ mod checker {
 
     #[test]
     fn modules_in_one_layer_may_not_import_each_other() {
-        check("api/s3/a.rs", "use crate::kv::Face;", &["s3 (layer 12) imports api/kv (layer 12)"]);
+        check("api/s3/a.rs", "use crate::kv::Face;", &["s3 (layer 13) imports api/kv (layer 13)"]);
         check(
             "base/ring/a.rs",
             "use crate::causality::Dot;",
