@@ -27,6 +27,7 @@ mod label;
 mod message;
 mod offer;
 mod operation;
+mod phase;
 mod promises;
 mod proposer;
 pub mod rules;

@@ -19,6 +19,7 @@ use super::message::{
     RejectionReason, Request,
 };
 use super::operation::{Change, Decision, Intent, ObservedValue, Outcome};
+use super::phase::{Accepting, Phase, Preparing, Purpose};
 use super::promises::{Attempt, Promises, horizon};
 use super::rules::{AttemptEvidence, Rules, Verdict};
 use super::voter_config::VoterConfig;
@@ -54,21 +55,6 @@ pub enum Step<V> {
     Done(Outcome<V>),
 }
 
-/// The purpose of an accept request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-enum Purpose {
-    /// The value includes the operation's write, either from this attempt or from an earlier one.
-    Apply,
-    /// The value is the result of a read, or the value that failed the condition.
-    WriteBack,
-    /// The value is the base for the operation's next round.
-    CommitBase,
-    /// The value supersedes the operation's failed attempts, so that they can never take effect.
-    Supersede,
-    /// The value includes a concurrent write that overwrites the operation's write (R12).
-    Overwrite,
-}
-
 /// The permitted uses of the base value, which depend on how many replicas hold it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct BaseSupport {
@@ -76,34 +62,6 @@ struct BaseSupport {
     may_return: bool,
     /// The value may be retained as the predecessor of a new value.
     may_retain: bool,
-}
-
-/// The phase of the current round.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-enum Phase<V> {
-    Idle,
-    Preparing(Preparing<V>),
-    Accepting(Accepting<V>),
-    Finished,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-struct Preparing<V> {
-    ballot: Ballot,
-    promises: Promises<V>,
-    refused: BTreeSet<NodeId>,
-    /// Whether an acceptor rejected the prepare because of a later ballot. A retry can still obtain
-    /// that acceptor's evidence.
-    was_preempted: bool,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-struct Accepting<V> {
-    ballot: Ballot,
-    cell: RegisterValue<V>,
-    purpose: Purpose,
-    accepted: BTreeSet<NodeId>,
-    refused: BTreeSet<NodeId>,
 }
 
 /// The proposer state of one operation on one key.
