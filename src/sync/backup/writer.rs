@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use quorate_base::env::{UnixMillis, deadline_in, log, probe};
+use quorate_base::env::{UnixMillis, deadline_in, log};
 use quorate_catalog::{Catalog, MarkRequest, Marked, import_of};
 use quorate_macros::boxed;
 use quorate_registry::backup::BackupPlan;
@@ -356,7 +356,6 @@ impl Occasion<'_> {
                 self.provider.seal_commit(&commit, (sequence, time), context.entropy.next_id())?;
             metrics::count_upload(bodies.bytes + lists.bytes + file.len() as u64);
             throttle.upload(self.provider, &name.to_string(), file).await?;
-            probe::crash_point("archive commit stored, head not replaced");
             next.head = Some(name.to_string());
             self.state.replace(catalog.registry(), &next).await?;
             Index(catalog).apply(&rows).await?;
