@@ -221,7 +221,7 @@ impl Occasion<'_> {
         Ok(())
     }
 
-    /// Merges runs, or writes them anew from the index if one is damaged.
+    /// Merges runs, or rebuilds them from the index if one is damaged.
     #[boxed]
     async fn compact(&self, packer: &mut Packer, commit: &mut Commit) -> Result<(), ArchiveError> {
         match Box::pin(self.merge_runs(packer, commit)).await {
