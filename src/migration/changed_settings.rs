@@ -44,7 +44,7 @@ fn begin_acceptance() -> Result<MutexGuard<'static, ()>, ImportError> {
 /// The digests of a source's settings and identities, by subject.
 pub(super) type Fingerprints = SortedMap<String, u32>;
 
-fn subject_of(kind: ImportedKind, name: &str) -> String {
+pub(super) fn subject_of(kind: ImportedKind, name: &str) -> String {
     format!("the {} '{name}'", kind.noun())
 }
 
@@ -111,17 +111,13 @@ pub(super) fn begin_copy(migration: &mut Migration, subjects: &[&String]) {
     }
 }
 
-/// Records that `identities` belong to this cluster, so that no later change of the source replaces them.
+/// Records that `identities` were not copied, so that no later change of the source replaces this cluster's own
+/// identities with their names.
 pub(super) fn note_namesakes(migration: &mut Migration, identities: &[(ImportedKind, String)]) {
     for subject in identities.iter().map(|(kind, name)| subject_of(*kind, name)) {
         migration.namesakes.retain(|it| *it != subject);
         migration.namesakes.push(subject);
     }
-}
-
-/// Returns whether the first copy of `subject` was interrupted.
-pub(super) fn was_begun(migration: &Migration, subject: &String) -> bool {
-    migration.fingerprints.get(subject) == Some(&ADDING_DIGEST)
 }
 
 /// Returns whether this cluster's state of `subject` is known to be a copy, which a later copy may replace.

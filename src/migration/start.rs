@@ -25,7 +25,7 @@ use quorate_sync::bucket_import::{ImportError, Importer};
 use quorate_sync::sites::{Placements, Sites};
 
 use super::bucket_plan::BucketPlan;
-use super::changed_settings::{BUCKET_SUBJECT, note_namesakes};
+use super::changed_settings::{BUCKET_SUBJECT, note_namesakes, subject_of};
 use super::inventory::{Inventory, Readers, label_of, source_of};
 use super::minio_config::MinioSettings;
 
@@ -273,16 +273,20 @@ impl Migrator<'_> {
         });
     }
 
-    /// Skips the identities that cannot be imported, and returns those whose names this cluster uses.
+    /// Skips the identities that cannot be imported, and returns them.
     async fn plan_identities(
         &self,
         inventory: &mut Inventory,
         owner: &OwnerId,
     ) -> Result<Vec<(ImportedKind, String)>, ImportError> {
         let Some(identities) = &mut inventory.identities else { return Ok(Vec::new()) };
-        let namesakes = identities
-            .skip_namesakes(&*self.registry().account(owner).map_err(identity_error)?, &[]);
-        self.check_identities(identities, owner, &[]).await.map(|()| namesakes)
+        let account = self.registry().account(owner).map_err(identity_error)?;
+        identities.skip_namesakes(&account, &[]);
+        self.check_identities(identities, owner, &[]).await?;
+        let mut left_out = identities.left_out(&account);
+        // External identities have no subjects, and their number could overfill the record.
+        left_out.retain(|it| inventory.fingerprints.get(&subject_of(it.0, &it.1)).is_some());
+        Ok(left_out)
     }
 
     fn record_of(
