@@ -292,7 +292,8 @@ impl KvStore<'_> {
         self.read_snapshot_at(name, Level::Strict).await
     }
 
-    pub(crate) async fn read_snapshot_at(
+    /// Works like [`Self::read_snapshot`], and reads siblings at `sibling_level`.
+    pub async fn read_snapshot_at(
         self,
         name: KeyInBucket<'_>,
         sibling_level: Level,

@@ -117,7 +117,8 @@ def test_a_restored_cluster_answers_every_caller_as_its_source_did(archive: Arch
 
     s3 = old.s3()
     old.cli("bucket", "set", "plain", "--max-objects", "0")
-    s3.delete_bucket_policy(Bucket="plain")
+    opened = json.loads(s3.get_bucket_policy(Bucket="plain")["Policy"])["Statement"][1:]
+    s3.put_bucket_policy(Bucket="plain", Policy=policy(*opened))
     s3.put_object_tagging(Bucket="locked", Key="described", Tagging={"TagSet": []})
     for bucket in BUCKETS:
         s3.put_object(Bucket=bucket, Key="report", Body=b"ransom")
@@ -171,7 +172,9 @@ def test_a_drill_that_writes_the_same_archive_does_not_hide_production(archive: 
     old, drill, key = archive.production, new_node(), archive.production.cluster.key
     archive.run(old, "setup")
     archive.run(drill, "restore", "--to", "latest")
-    archive.run(drill, "setup")
+    assert "--replace" in archive.run(drill, "setup", "--force", code=1)
+    assert len({it.split("/")[2] for it in archive.files("archive/commits/")}) == 1
+    archive.run(drill, "setup", "--replace")
     end_second()
     old.s3().put_object(**PHOTOS, Key="later", Body=b"later")
     archive.save(old)
@@ -308,6 +311,47 @@ def test_a_deleted_bucket_returns_to_its_owner_with_its_restrictions(archive: Ar
 
     archive.run(node, "restore", "photos", "--as", "given", "--account", tenant.key[0], "--to", before)
     assert tenant.s3.get_object(Bucket="given", Key="key-0")["Body"].read() == GOOD["key-0"]
+
+
+def test_access_that_was_taken_away_later_returns_only_on_request(archive: Archive, new_node: NewNode) -> None:
+    old, account = archive.production, Account(archive.production)
+    account.s3.create_bucket(Bucket="own")
+    account.s3.put_object(Bucket="own", Key="key-0")
+    callers = {"own": account.user("former", allow("s3:*")), "photos": account.key}
+    old.cli("key", "grant", account.key[0], "photos", "--read")
+    archive.run(old, "setup")
+    before = archive.proven_second(old)
+    for name in account.iam.list_user_policies(UserName="former")["PolicyNames"]:
+        account.iam.delete_user_policy(UserName="former", PolicyName=name)
+    old.cli("key", "revoke", account.key[0], "photos")
+
+    def reads(node: Node, key: tuple[str, str], bucket: str) -> bool:
+        return attempt(node.s3(key).head_object, Bucket=bucket, Key="key-0") != {"Error": 403}
+
+    assert "Withheld: bucket photos" in archive.run(old, "restore", "photos", "--as", "again", "--to", before, code=3)
+    assert not reads(old, account.key, "again") and reads(old, old.cluster.key, "again")
+    archive.save(old)
+    for flags, code in (((), 3), (("--undo-revocations",), 0)):
+        new = new_node()
+        output = archive.run(new, "restore", "--to", before, *flags, code=code)
+        assert ("the user former" in output) == (code == 3)
+        assert [reads(new, key, bucket) for bucket, key in callers.items()] == [code == 0] * 2
+
+
+@pytest.mark.lengthy
+def test_a_provider_that_hangs_is_reported(archive: Archive) -> None:
+    node, released = archive.production, threading.Event()
+    archive.run(node, "setup")
+    archive.relay.fault = lambda _method, _path: None if released.wait() else "reject"
+
+    node.s3().put_object(**PHOTOS, Key="later", Body=b"later")
+
+    try:
+        until(lambda: states(node) != ["following"], 2 * PATIENCE_SECONDS, lambda: str(status(node)))
+        assert states(node) == ["failing"] and "no response" in status(node)["buckets"][0]["problem"]
+    finally:
+        released.set()
+    await_complete(node, 1)
 
 
 @pytest.mark.lengthy

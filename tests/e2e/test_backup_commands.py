@@ -8,7 +8,8 @@ from typing import Any
 
 import pytest
 
-from answers import attempt
+from answers import assert_same, attempt
+from backup_data import stored
 from backup_pair import UNPROVEN, Pair, await_complete, settled_second, states, status
 from cluster import Node, until
 from iam_accounts import Account, allow, deny, policy
@@ -20,6 +21,7 @@ from test_entry_history import kv, values
 from test_ransomware import GOOD, contents, versions
 
 BUCKET = {"Bucket": "photos"}
+FROM_COPY = "--from-copy"
 EXPIRY = {**ENABLED, "ID": "short", "Filter": {}, "NoncurrentVersionExpiration": {"NoncurrentDays": 1}}
 
 
@@ -68,7 +70,8 @@ def entries(node: Node, key: tuple[str, str], bucket: str) -> dict[str, Any]:
     return values(kv(node, key, "export", bucket).stdout)
 
 
-def test_a_bucket_is_restored_beside_the_damaged_one(clusters: Clusters) -> None:
+@pytest.mark.parametrize("source", [pytest.param((), marks=pytest.mark.lengthy), (FROM_COPY,)], ids=["archive", "copy"])
+def test_a_bucket_is_restored_beside_the_damaged_one(clusters: Clusters, source: tuple[str, ...]) -> None:
     node, key = clusters.production, clusters.production.cluster.key
     good = entries(node, key, "photos")
     # This value has expired at the restore.
@@ -81,7 +84,7 @@ def test_a_bucket_is_restored_beside_the_damaged_one(clusters: Clusters) -> None
     assert "starts at" in clusters.run(node, "restore", "photos", "--as", "again", "--to", "1d", code=1)
     assert "Would restore" in clusters.run(node, "restore", "photos", "--as", "again", "--to", before, "--dry-run")
     assert len(node.s3().list_buckets()["Buckets"]) == 1
-    clusters.run(node, "restore", "photos", "--as", "again", "--to", before)
+    clusters.run(node, "restore", "photos", "--as", "again", "--to", before, *source)
 
     restored = entries(node, key, "again")
     assert contents(node.s3(), "again") == GOOD and restored == good
@@ -97,7 +100,31 @@ def test_a_bucket_is_restored_beside_the_damaged_one(clusters: Clusters) -> None
     kv(node, key, "delete", "again", "--all", "--force")
     node.s3().delete_bucket(Bucket="again")
     node.s3().create_bucket(Bucket="again")
-    assert "again exists" in clusters.run(node, "restore", "photos", "--as", "again", "--to", before, code=1)
+    assert "again exists" in clusters.run(node, "restore", "photos", "--as", "again", "--to", before, *source, code=1)
+
+
+def test_a_bucket_with_an_exact_copy_keeps_what_the_copy_lacks(clusters: Clusters) -> None:
+    node, s3, at = clusters.production, clusters.production.s3(), {**BUCKET, "Key": "shared"}
+    node.cli("bucket", "set", "photos", "--acls", "on")
+    s3.put_object(**at, Body=b"old")
+    s3.put_object(**at, Body=b"new", ACL="public-read")
+    assert "--copies off" in clusters.run(node, "setup")
+    good, before = stored(node, node.cluster.key, "photos"), clusters.proven_second(node)
+    # The lifecycle rule of the copy does this once the retention has passed.
+    oldest = [it for it in versions(s3, "photos") if it[0] == "shared"][-1]
+    clusters.backup.s3().delete_object(**at, VersionId=oldest[1])
+    s3.delete_object(**BUCKET, Key="key-1")
+
+    clusters.run(node, "restore", "photos", "--as", "again", "--to", before)
+    clusters.run(node, "restore", "photos", "--in-place", "--prefix", "key-1", "--to", before)
+
+    assert_same(stored(node, node.cluster.key, "again"), good)
+    assert contents(s3, "photos") == GOOD | {"shared": b"new"}
+    assert "ACLs" in clusters.run(node, "restore", "photos", "--as", "copy", "--to", before, FROM_COPY, code=3)
+    assert "photos has no source now" in clusters.run(node, "setup", "--copies", "off")
+    clusters.run(node, "setup")
+    assert not any(it["is_exact"] for it in status(node)["buckets"])
+    assert attempt(s3.get_bucket_replication, **BUCKET) == {"Error": 404}
 
 
 @pytest.mark.lengthy
@@ -115,7 +142,7 @@ def test_an_exact_copy_returns_to_its_owner_and_stays_closed_while_it_is_restore
     owner.s3.delete_bucket(Bucket="own")
     s3.create_bucket(Bucket="own")
 
-    restore = ("restore", "own", "--as", "again", "--to", before)
+    restore = ("restore", "own", "--as", "again", "--to", before, FROM_COPY)
     with clusters.start(node, *restore) as process:
         assert any("verifying the copy" in line for line in process.stdout or ())
         process.kill()
@@ -144,7 +171,7 @@ def test_an_exact_copy_without_an_owner_is_restored(clusters: Clusters, new_clus
     before, new = clusters.proven_second(node), new_cluster(1).nodes[0]
     count = len(json.loads(new.cli("key", "list", "-o", "json").stdout))
 
-    clusters.run(new, "restore", "--to", before)
+    clusters.run(new, "restore", "--to", before, FROM_COPY)
 
     assert contents(new.s3(key), "common") == {"shared": b"shared"} and contents(new.s3(key), "photos") == GOOD
     assert entries(new, key, "common") == entries(node, key, "common")
@@ -163,7 +190,7 @@ def test_a_backup_whose_setup_did_not_finish_is_reported_as_incomplete(clusters:
     until(lambda: "key-4" in contents(backup.s3(), "photos"), PATIENCE_SECONDS, lambda: "nothing was copied")
     until(lambda: status(node)["saved_unix_ms"], PATIENCE_SECONDS, lambda: str(status(node)))
 
-    output = clusters.run(node, "restore", "photos", "--as", "part", "--to", end_second(), code=3)
+    output = clusters.run(node, "restore", "photos", "--as", "part", "--to", end_second(), FROM_COPY, code=3)
 
     relay.close()
     assert "may lack data" in output or UNPROVEN in output
@@ -186,11 +213,11 @@ def test_an_interrupted_restore_of_a_cluster_is_resumed(clusters: Clusters, new_
     new = new_cluster(3).nodes[0]
 
     for step in ("To resume", "verifying the copy", "copied and verified"):
-        with clusters.start(new, "restore", "--to", before) as process:
+        with clusters.start(new, "restore", "--to", before, FROM_COPY) as process:
             # A kill that comes late lets a run pass the next step too.
             next((line for line in process.stdout or () if step in line), None)
             process.kill()
-    output = clusters.run(new, "restore", "--to", before, code=3)
+    output = clusters.run(new, "restore", "--to", before, FROM_COPY, code=3)
 
     assert "bucket scratch has no backup" in output
     restored = entries(new, key, "photos")
@@ -198,9 +225,9 @@ def test_an_interrupted_restore_of_a_cluster_is_resumed(clusters: Clusters, new_
     assert [it["Status"] for it in new.s3(key).get_bucket_lifecycle_configuration(**BUCKET)["Rules"]] == ["Disabled"]
     assert json.loads(new.cli("bucket", "info", "photos", "-o", "json").stdout)["quota"] == {"objects": 3}
     assert planted[0] not in new.cli("key", "list").stdout
-    assert "another time" in clusters.run(new, "restore", "--to", end_second(), code=1)
+    assert "another time" in clusters.run(new, "restore", "--to", end_second(), FROM_COPY, code=1)
     clusters.run(new, "setup", "photos")
-    clusters.run(new, "restore", "photos", "--as", "again", "--to", settled_second(new, ["photos"]))
+    clusters.run(new, "restore", "photos", "--as", "again", "--to", settled_second(new, ["photos"]), FROM_COPY)
     assert contents(new.s3(key), "again") == GOOD and entries(new, key, "again") == good
 
 

@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from backup_pair import status
 from cluster import REGION, Node
 from programs import run
 from replicas import MIB, catch_up, put_parts, state
@@ -126,4 +127,5 @@ def test_the_manual_restores_everything_and_leaves_the_backup_unchanged(
     assert snapshot(backup.s3()) == saved
     new.s3(key).put_object(**BUCKET, Key="later", Body=b"later")
     catch_up(new, "photos")
-    assert backup.s3().get_object(**BUCKET, Key="later")["Body"].read() == b"later"
+    (resumed,) = status(new)["buckets"]
+    assert backup.s3().get_object(Bucket=resumed["copy"], Key="later")["Body"].read() == b"later"

@@ -2,6 +2,8 @@
 //! time with the commands that ship. `BACKUP_SEEDS=FIRST..END` selects other seeds.
 
 mod attacker;
+mod callers;
+mod evidence;
 mod retention;
 pub(crate) mod workload;
 
@@ -24,6 +26,13 @@ use workload::{BUCKETS, State, create_bucket, observe, work};
 const DAY_SECONDS: u64 = 100;
 /// The retention, which is longer than the time from the attack to the last restore.
 const RETENTION_DAYS: u64 = 4;
+
+/// The part of the backup from which versioned buckets are restored.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Source {
+    Archive,
+    Copies,
+}
 
 struct Run<'a> {
     seed: Seed,
@@ -106,12 +115,14 @@ impl Run<'_> {
         self.deployment.internet.heal();
     }
 
-    async fn assert_restored(&self, site: &Site, name: &str, index: usize, model: &[State]) {
-        let found = observe(site, name, BUCKETS[index]).await;
+    async fn assert_restored(&self, name: &str, index: usize, model: &[State], source: Source) {
+        let found = observe(self.fresh, name, BUCKETS[index]).await;
         let mut expected = model[index].clone();
-        // The backup expires the versions that were replaced before its retention, and lone markers.
+        // A copy expires the versions that were replaced before its retention, and lone markers.
         expected.retain(|item, state| {
-            (state.is_current && !state.is_marker()) || found.contains_key(item)
+            source == Source::Archive
+                || (state.is_current && !state.is_marker())
+                || found.contains_key(item)
         });
         let only = |one: &State, other: &State| {
             let items = one.iter().filter(|(item, state)| other.get(*item) != Some(state));
@@ -125,15 +136,19 @@ impl Run<'_> {
         );
     }
 
-    async fn run(&self) {
+    async fn run(&self, source: Source) {
         self.prepare().await;
         let (model, time) = self.checkpoint(self.source).await;
         Attacker::new(self).attack().await;
         self.sleep(DAY_SECONDS).await;
 
-        let refusal = self.command(self.fresh, &format!("restore --to @{time}")).await.unwrap_err();
-        assert!(refusal.to_string().contains("--arrived-by"), "{refusal:#}");
-        let restore = format!("restore --to @{time} --arrived-by @{time}");
+        let verb = if source == Source::Copies { "restore --from-copy" } else { "restore" };
+        if source == Source::Copies {
+            let refusal =
+                self.command(self.fresh, &format!("{verb} --to @{time}")).await.unwrap_err();
+            assert!(refusal.to_string().contains("--arrived-by"), "{refusal:#}");
+        }
+        let restore = format!("{verb} --to @{time} --arrived-by @{time} --undo-revocations");
         for attempt in 0..2 {
             let pause = Duration::from_millis(self.seed.of("kill").with(attempt).between(0, 6_000));
             let (command, kill) =
@@ -144,7 +159,7 @@ impl Run<'_> {
         }
         self.command(self.fresh, &restore).await.unwrap();
         for (index, bucket) in BUCKETS.iter().enumerate() {
-            self.assert_restored(self.fresh, bucket.name, index, &model).await;
+            self.assert_restored(bucket.name, index, &model, source).await;
         }
 
         // The old cluster still runs. The resumed backup must forget everything that it has sent.
@@ -155,9 +170,9 @@ impl Run<'_> {
         let (model, time) = self.checkpoint(self.fresh).await;
         for (index, bucket) in BUCKETS.iter().enumerate() {
             let name = format!("{}-again", bucket.name);
-            let restore = format!("restore {} --as {name} --to @{time}", bucket.name);
+            let restore = format!("{verb} {} --as {name} --to @{time}", bucket.name);
             self.command(self.fresh, &restore).await.unwrap();
-            self.assert_restored(self.fresh, &name, index, &model).await;
+            self.assert_restored(&name, index, &model, source).await;
         }
     }
 }
@@ -189,7 +204,12 @@ fn seeds() -> impl Iterator<Item = Seed> {
 
 #[test]
 fn restore_equals_the_state_before_the_attack() {
-    seeds().for_each(|seed| run(seed, async |it| it.run().await));
+    seeds().for_each(|seed| run(seed, async |it| it.run(Source::Archive).await));
+}
+
+#[test]
+fn restore_from_copies_has_the_current_state_before_the_attack() {
+    seeds().skip(1).for_each(|seed| run(seed, async |it| it.run(Source::Copies).await));
 }
 
 #[test]

@@ -8,7 +8,8 @@ use quorate_network::client::s3::S3Request;
 use quorate_simulation::entropy::Seed;
 use quorate_simulation::sites::{ACCESS_KEY, SECRET_KEY, Site};
 
-use super::workload::{BUCKETS, State, create_bucket, observe, versions, work};
+use super::callers::{GUEST, Sharing, readable_by_guest};
+use super::workload::{BUCKETS, Bucket, State, create_bucket, observe, versions, work};
 use super::{Run, urls};
 
 const ARCHIVE: &str = "archive";
@@ -45,12 +46,13 @@ impl Run<'_> {
     }
 
     /// Returns the paths of the files at the provider.
-    async fn files(&self) -> Vec<String> {
+    pub(super) async fn files(&self) -> Vec<String> {
         let all = versions(&self.backup.client(0), ARCHIVE).await;
         all.into_iter().map(|it| it.key).collect()
     }
 
-    pub(super) async fn outlast_retention(&self) {
+    /// Creates the buckets, and backs them up at a plain provider with these options.
+    pub(super) async fn start_archive(&self, options: &str) {
         let profile = format!(
             "AWS_ENDPOINT_URL={} AWS_ACCESS_KEY_ID={ACCESS_KEY} AWS_SECRET_ACCESS_KEY={SECRET_KEY} \
              BACKUP_BUCKET={ARCHIVE}",
@@ -66,13 +68,24 @@ impl Run<'_> {
         for bucket in BUCKETS {
             create_bucket(self.source, bucket).await;
         }
-        self.command(self.source, &format!("setup --retention-days {RETENTION_DAYS}"))
-            .await
-            .unwrap();
+        self.command(self.source, &format!("setup {options}")).await.unwrap();
+    }
 
-        let (mut days, mut first_files) = (Vec::new(), Vec::new());
+    pub(super) async fn outlast_retention(&self) {
+        self.start_archive(&format!("--retention-days {RETENTION_DAYS}")).await;
+        self.source.create_key(GUEST).await.unwrap();
+
+        let (mut days, mut views, mut first_files) = (Vec::new(), Vec::new(), Vec::new());
+        let sharing =
+            |day: usize, bucket: Bucket| Sharing::of(self.seed.of(bucket.name).with(day as u64));
         for day in 0..DAYS {
+            for bucket in BUCKETS {
+                sharing(day, bucket).apply(self.source, bucket.name).await;
+            }
             days.push(self.work_for_a_day(self.seed.of("day").with(day as u64)).await);
+            for bucket in BUCKETS {
+                views.push(readable_by_guest(self.source, bucket.name).await);
+            }
             if day == 0 {
                 first_files = self.files().await;
             }
@@ -90,16 +103,33 @@ impl Run<'_> {
         assert!(refusal.to_string().contains("has nothing from"), "{refusal:#}");
         self.command(self.fresh, "restore --to latest").await.unwrap();
         for (day, (model, time)) in days.iter().enumerate().skip(DAYS + 1 - RETENTION_DAYS) {
-            for (bucket, expected) in BUCKETS.iter().zip(model) {
+            for ((bucket, expected), view) in
+                BUCKETS.into_iter().zip(model).zip(&views[day * BUCKETS.len()..])
+            {
                 let name = format!("{}-{day}", bucket.name);
-                let restore = format!("restore {} --as {name} --to @{time}", bucket.name);
-                self.command(self.fresh, &restore).await.unwrap();
+                let restore = format!("restore {} --to @{time} --as {name}", bucket.name);
+                self.command(self.fresh, &format!("{restore} --undo-revocations")).await.unwrap();
+                let found = (
+                    observe(self.fresh, &name, bucket).await,
+                    readable_by_guest(self.fresh, &name).await,
+                );
+                assert_eq!((&found.0, &found.1), (expected, view), "{name}, {:?}", self.seed);
+
+                let result = self.command(self.fresh, &format!("{restore}-safe")).await;
+                let mut left = view.clone();
+                left.retain(|key| sharing(DAYS - 1, bucket).allows(key));
                 assert_eq!(
-                    observe(self.fresh, &name, *bucket).await,
-                    *expected,
+                    readable_by_guest(self.fresh, &format!("{name}-safe")).await,
+                    left,
                     "{name}, {:?}",
                     self.seed
                 );
+                match result {
+                    Ok(_) => assert_eq!(left, *view),
+                    Err(error) => {
+                        assert!(error.to_string().contains("Withheld: bucket"), "{error}")
+                    }
+                }
             }
         }
         for (bucket, expected) in BUCKETS.iter().zip(&days[DAYS - 1].0) {

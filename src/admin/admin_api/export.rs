@@ -43,6 +43,9 @@ pub struct RestoreReport {
     /// The keys and users that were revoked later, and stay unusable.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub withheld: Vec<String>,
+    /// The policies, identities and buckets that were restricted later, and stay so.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub narrowed: Vec<String>,
 }
 
 /// The start of a restore from an archive.

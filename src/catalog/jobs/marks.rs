@@ -8,7 +8,7 @@
 //! # Invariants
 //! 1. Only generations that have ended and are durable are collected, so a removed mark stands for no
 //!    later change.
-//! 2. A node that starts to mark first stores a mark for everything.
+//! 2. A node that starts to mark, or whose clock was set back, first stores a mark for everything.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -38,6 +38,8 @@ const MARKING: &[u8] = b"backup/marking";
 const PAGE_BYTES_MAX: usize = 2 << 20;
 const REMOVED_AT_ONCE: usize = 2_000;
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time within which a new generation may follow the end of a collection, in milliseconds.
+const LEAD_MILLIS: u64 = 5_000;
 
 /// The place of a version or an entry in its bucket. Encoded positions sort like listings.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -115,6 +117,12 @@ pub struct MarkPage {
     keys: Vec<Bytes>,
     /// The time of the first generation with further marks, unless the page has all that were asked for.
     pub further: Option<UnixMillis>,
+    /// Whether the node holds writes that it has yet to hand to their replicas.
+    pub has_hints: bool,
+}
+
+fn start_of(generation: HybridTime) -> Vec<u8> {
+    [MARKS, &generation.0.to_be_bytes()].concat()
 }
 
 fn parse_mark(key: &Bytes) -> Option<(UnixMillis, Marked)> {
@@ -164,6 +172,10 @@ struct MarkState {
     is_drained: bool,
     /// The key before which all marks are removed. Scans start there, to skip RocksDB's tombstones.
     floor: Bytes,
+    /// The end of the last collection.
+    collected: HybridTime,
+    /// Whether a generation has begun before that end, where a scan or a removal may miss it.
+    is_misplaced: bool,
 }
 
 /// The in-memory part of one node's marks.
@@ -182,9 +194,12 @@ impl Marks {
     /// Returns the key prefix for new marks, if this node marks.
     fn prefix(&self, context: &NodeContext) -> Option<Vec<u8>> {
         let mut state = self.state.lock();
-        let generation =
-            state.is_marking.then(|| *state.generation.get_or_insert_with(|| context.now()));
-        generation.map(|it| [MARKS, &it.0.to_be_bytes()].concat())
+        if !state.is_marking {
+            return None;
+        }
+        let generation = *state.generation.get_or_insert_with(|| context.now());
+        state.is_misplaced |= generation < state.collected;
+        Some(start_of(generation))
     }
 
     /// Marks a changed row of a version or an entry.
@@ -228,7 +243,7 @@ impl Catalog {
     #[must_use]
     pub fn has_marks(&self) -> bool {
         let state = self.marks.state.lock();
-        state.generation.is_some() || !state.is_drained
+        state.generation.is_some() || !state.is_drained || state.is_misplaced
     }
 
     async fn commit_marks(&self, batch: Batch) -> Result<(), CatalogError> {
@@ -247,12 +262,13 @@ impl Catalog {
         let (mut keys, mut bytes) = (Vec::new(), 0);
         for (key, _) in found {
             if keys.len() >= max || bytes > PAGE_BYTES_MAX {
-                return Ok(MarkPage { keys, further: parse_mark(&key).map(|it| it.0) });
+                let further = parse_mark(&key).map(|it| it.0);
+                return Ok(MarkPage { keys, further, has_hints: false });
             }
             bytes += key.len();
             keys.push(key);
         }
-        Ok(MarkPage { keys, further: None })
+        Ok(MarkPage { keys, ..MarkPage::default() })
     }
 
     async fn start_marking(&self) -> Result<(), CatalogError> {
@@ -277,15 +293,49 @@ impl Catalog {
         Ok(())
     }
 
+    /// Replaces the marks that a clock has dated before it was set back by one for everything.
+    async fn replace_misdated_marks(&self) -> Result<(), CatalogError> {
+        let context = self.coordinator.context();
+        let start = start_of(HybridTime::from_millis(context.now().millis() + LEAD_MILLIS));
+        let future = KeyRange { start, ..KeyRange::prefix(MARKS) };
+        let mut found = self.index_entries(future.clone(), REMOVED_AT_ONCE).await?;
+        {
+            let mut state = self.marks.state.lock();
+            if found.is_empty() && !state.is_misplaced {
+                return Ok(());
+            }
+            *state = MarkState { is_marking: true, is_misplaced: true, ..MarkState::default() };
+        }
+        loop {
+            let (is_last, mut batch) = (found.len() < REMOVED_AT_ONCE, Batch::new());
+            found.into_iter().for_each(|(key, _)| batch.delete(Family::Local, key));
+            if let Some(everything) = self.marks.prefix(context) {
+                batch.put(Family::Local, everything, Bytes::new());
+            }
+            self.commit_marks(batch).await?;
+            if is_last {
+                self.marks.state.lock().is_misplaced = false;
+                return Ok(());
+            }
+            found = self.index_entries(future.clone(), REMOVED_AT_ONCE).await?;
+        }
+    }
+
     async fn collect_marks(&self, max: usize) -> Result<MarkPage, CatalogError> {
         self.start_marking().await?;
+        if self.has_marks() {
+            self.replace_misdated_marks().await?;
+        }
         let end = {
             let mut state = self.marks.state.lock();
             state.is_drained &= state.generation.take().is_none();
             if state.is_drained {
                 return Ok(MarkPage::default());
             }
-            [MARKS, &self.coordinator.context().now().0.to_be_bytes()].concat()
+            let now = self.coordinator.context().now();
+            state.is_misplaced |= now < state.collected;
+            state.collected = now;
+            start_of(now)
         };
         self.coordinator.replica().flush().await.map_err(ReplicationError::from)?;
         let page = self.mark_page(Some(end), max).await?;
@@ -323,14 +373,18 @@ impl Catalog {
 
     async fn answer_marks(&self, request: MarkRequest) -> Result<MarkPage, CatalogError> {
         let _turn = self.marks.turn.lock().await;
+        let is_unknown = {
+            let state = self.marks.state.lock();
+            !state.is_marking || state.is_misplaced
+        };
+        let hints = self.coordinator.hint_ledger().stats();
+        let has_hints = hints.values().any(|it| it.oldest.is_some());
+        let mut page = MarkPage::default();
         match request {
-            MarkRequest::CollectMarks { max } => return self.collect_marks(max).await,
-            // A node that does not mark yet may have changed anything.
-            MarkRequest::ShowMarks { .. } if !self.marks.state.lock().is_marking => {
-                return Ok(MarkPage { further: Some(UnixMillis(0)), ..MarkPage::default() });
-            }
+            MarkRequest::CollectMarks { max } => page = self.collect_marks(max).await?,
+            MarkRequest::ShowMarks { .. } if is_unknown => page.further = Some(UnixMillis(0)),
             MarkRequest::ShowMarks { max } if self.has_marks() => {
-                return self.mark_page(None, max).await;
+                page = self.mark_page(None, max).await?;
             }
             MarkRequest::ShowMarks { .. } => {}
             MarkRequest::RemoveMarks { through } => {
@@ -338,7 +392,7 @@ impl Catalog {
             }
             MarkRequest::AnnounceMarks { .. } => self.coordinator.context().activity().note(),
         }
-        Ok(MarkPage::default())
+        Ok(MarkPage { has_hints, ..page })
     }
 
     /// Answers a peer's request, or returns `None` if it is not about marks.

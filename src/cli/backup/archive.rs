@@ -11,7 +11,7 @@ use quorate_macros::boxed;
 use quorate_network::client::s3::S3Request;
 use quorate_network::xml::Xml;
 use quorate_registry::backup::backup_label;
-use quorate_sync::archive::{History, Snapshot};
+use quorate_sync::archive::{History, LAG_SECONDS_MAX, Snapshot};
 use quorate_sync::backup::{BackupStatus, SaveBackupRequest};
 use quorate_sync::restore::RestoreBackupRequest;
 
@@ -23,8 +23,6 @@ use super::cluster::{configure, read};
 use super::store::{Store, reader_statements};
 use super::{Pair, show};
 
-/// The time by which a provider's clock may be ahead, or a commit's upload late, in seconds.
-pub(super) const LAG_SECONDS_MAX: u64 = 10;
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(250);
 pub(super) const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 /// The time for which a command waits for a backup that fails.

@@ -7,7 +7,7 @@ use quorate_admin::admin_api::{BucketInfo, DEFAULT_ACCOUNT, ErrorKind, endpoints
 use quorate_base::types::{Cut, SortedMap, counted};
 use quorate_macros::boxed;
 use quorate_registry::backup::backup_label;
-use quorate_sync::archive::{Manifest, ManifestBucket};
+use quorate_sync::archive::{Manifest, ManifestBucket, Snapshot};
 use quorate_sync::bucket_replication::ResyncRequest;
 
 use crate::table::format_time;
@@ -29,6 +29,9 @@ pub(super) struct Job {
     pub(super) survey: Survey,
     #[serde(skip)]
     source: ManifestBucket,
+    /// The reason that the copy may lack versions that the bucket had.
+    #[serde(skip)]
+    pub(super) doubt: Option<String>,
 }
 
 pub(super) struct Restore<'a> {
@@ -91,7 +94,7 @@ impl Restore<'_> {
         existing: &[BucketInfo],
     ) -> anyhow::Result<Result<Job, String>> {
         let coverage = self.pair.inventory.coverage(&source.copy).await?;
-        let earliest = coverage.map_or(0, |it| it.earliest(self.pair.now()));
+        let earliest = coverage.as_ref().map_or(0, |it| it.earliest(self.pair.now()));
         if self.cut.time < earliest {
             return Ok(Err(format!("its backup starts at {}", format_time(earliest * 1_000))));
         }
@@ -115,7 +118,10 @@ impl Restore<'_> {
                 format_time(survey.last_arrival * 1_000)
             );
         }
-        Ok(Ok(Job { bucket, state, survey, source: source.clone() }))
+        let has_expired = coverage.and_then(|it| it.filled).is_some_and(|it| it < earliest);
+        let doubt = (source.is_versioned && (has_expired || !source.is_exact))
+            .then(|| format!("the copy of bucket {from} may lack its older versions"));
+        Ok(Ok(Job { bucket, state, survey, source: source.clone(), doubt }))
     }
 
     /// Returns the restore that has created `bucket`. One that stopped before it could record the ID
@@ -161,7 +167,7 @@ impl Restore<'_> {
         }
         ensure!(
             jobs.is_empty() || (self.args.prefix.is_none() && !self.args.in_place),
-            "--prefix and --in-place need a bucket in the archive; for a versioned bucket, see 'quorate bucket restore'"
+            "--prefix and --in-place need a time at which the archive had the bucket"
         );
         Ok((jobs, missing))
     }
@@ -186,6 +192,27 @@ impl Restore<'_> {
         };
         let incomplete = jobs.iter().filter(|it| !it.source.is_complete || has_lagged(&it.source));
         Ok(incomplete.map(|it| it.state.from.clone()).collect())
+    }
+
+    /// Returns the reasons why the finished `jobs` may differ from their sources. No copy learns of an expiry or
+    /// an ACL. Version 0.4.0, which wrote no `snapshot`, had ACLs on in every bucket.
+    #[boxed]
+    pub(super) async fn doubts(
+        &self,
+        jobs: &[Job],
+        snapshot: Option<&Snapshot>,
+    ) -> anyhow::Result<Vec<String>> {
+        let (buckets, mut doubts) = (self.pair.local.buckets().await?, Vec::new());
+        for Job { bucket, state, .. } in jobs {
+            if state.expiry.as_ref().is_some_and(|it| it.current + it.noncurrent > 0) {
+                doubts.push(format!("bucket {bucket} may have versions that had expired by then"));
+            }
+            if snapshot.is_some() && buckets.iter().any(|it| it.name == *bucket && it.object_acls) {
+                doubts
+                    .push(format!("the objects of bucket {bucket} have lost any owners and ACLs"));
+            }
+        }
+        Ok(doubts)
     }
 
     #[boxed]

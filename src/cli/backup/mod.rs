@@ -1,6 +1,6 @@
 //! The `quorate backup` commands. They are clients of a cluster and of its backup, which exchange all
 //! objects directly. The cluster restores from an archive by itself. The command drives the restore of an
-//! exact copy, and of an archive of version 0.4.0.
+//! exact copy and of an archive of version 0.4.0, which hold the times before the archive was filled.
 //!
 //! # Invariants
 //! 1. At Quorate and MinIO, the cluster receives only keys that cannot erase the backup.

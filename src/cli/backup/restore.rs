@@ -10,7 +10,7 @@ use quorate_admin::admin_api::endpoints;
 use quorate_base::env::UnixMillis;
 use quorate_base::types::{ByteCount, Cut, counted, with_causes};
 use quorate_macros::boxed;
-use quorate_sync::archive::{Manifest, Snapshot};
+use quorate_sync::archive::{ArchivedBucket, Manifest, Snapshot};
 use quorate_sync::restore::{
     Expiry, RestoreBackupRequest, RestoreMode, RestoreState, RestoreStatus, RestoredBucket,
 };
@@ -29,7 +29,7 @@ use super::{Pair, PairArgs, show};
 
 /// The value of `--to` for the last saved state.
 const LATEST: &str = "latest";
-const REVOKED: &str = "keys that were revoked later may work again";
+const REVOKED: &str = "access that was revoked later may return";
 
 #[derive(Args, Debug)]
 pub(crate) struct RestoreArgs {
@@ -59,6 +59,12 @@ pub(crate) struct RestoreArgs {
     /// seconds after --to]
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     pub(super) arrived_by: Option<String>,
+    /// Bring back the keys, identities and rights that were revoked after --to, for example by an attacker
+    #[arg(long, conflicts_with = "in_place")]
+    undo_revocations: bool,
+    /// Read the exact copy of each bucket that has one, instead of the archive; the command must keep running
+    #[arg(long, conflicts_with_all = ["prefix", "in_place"])]
+    from_copy: bool,
     /// Enable the lifecycle rules that a finished restore has paused
     #[arg(long, conflicts_with = "dry_run")]
     resume_lifecycle: bool,
@@ -91,8 +97,23 @@ struct Summary {
     doubts: Vec<String>,
     /// The keys that were revoked later, and stay unusable.
     withheld: Vec<String>,
+    /// The policies, identities and buckets that were restricted later, and stay so.
+    narrowed: Vec<String>,
     /// The errors of the buckets that were not restored.
     failed: Vec<String>,
+}
+
+impl Summary {
+    fn exit(&self) -> Exit {
+        let warnings = [&self.without_backup, &self.incomplete, &self.doubts, &self.narrowed];
+        let is_exact = warnings.iter().all(|it| it.is_empty())
+            && self.archived.iter().all(|it| it.differences == 0);
+        match is_exact && self.silent_since.is_none() {
+            _ if !self.failed.is_empty() => Exit::Failed,
+            true => Exit::Ok,
+            false => Exit::Warn,
+        }
+    }
 }
 
 fn render_jobs(summary: &Summary, verb: &str) -> String {
@@ -104,7 +125,7 @@ fn render_jobs(summary: &Summary, verb: &str) -> String {
         let (versions, bytes) = (counted(survey.versions, "version"), ByteCount(survey.bytes));
         let _ = writeln!(
             text,
-            "{verb} {} at {to} as bucket {bucket}: {versions}, {bytes}.",
+            "{verb} {} at {to} as bucket {bucket}, from a copy without owners and ACLs: {versions}, {bytes}.",
             state.from
         );
     }
@@ -131,7 +152,11 @@ fn render_jobs(summary: &Summary, verb: &str) -> String {
             text.extend(it.examples.iter().map(|it| format!("  {}\n", escape(it))));
         }
     }
-    text.extend(summary.withheld.iter().map(|it| format!("Withheld: {}\n", escape(it))));
+    let withheld = Vec::from_iter(summary.withheld.iter().chain(&summary.narrowed));
+    text.extend(withheld.iter().map(|it| format!("Withheld: {}\n", escape(it))));
+    if !withheld.is_empty() {
+        text += "A restore into new buckets with --undo-revocations withholds nothing.\n";
+    }
     text.extend(summary.doubts.iter().map(|it| format!("Warning: {}.\n", escape(it))));
     text.extend(summary.failed.iter().map(|it| format!("FAILED {}\n", escape(it))));
     if let Some(time) = &summary.silent_since {
@@ -199,7 +224,7 @@ struct Past {
     snapshot: Option<Snapshot>,
     /// The last commit, if it is another one.
     later: Option<Snapshot>,
-    /// The reason that later revocations of keys may be unknown.
+    /// The reason that later revocations may be unknown.
     doubt: Option<String>,
 }
 
@@ -284,6 +309,7 @@ impl RestoreArgs {
         Ok(RestoreBackupRequest {
             passphrase: self.pair.access.passphrase()?,
             later_commit: past.later.as_ref().map(|it| it.name.to_string()),
+            undo_revocations: self.undo_revocations,
             buckets: buckets.to_vec(),
             with_settings: self.bucket.is_none(),
             account: self.account.clone(),
@@ -311,6 +337,13 @@ impl Past {
         }
     }
 
+    /// Returns whether `bucket` comes from its exact copy, which can be complete before the archive is.
+    fn prefers_copy(&self, bucket: &ArchivedBucket, args: &RestoreArgs) -> bool {
+        let is_unfilled = bucket.saved_until.0 == 0 && args.prefix.is_none() && !args.in_place;
+        let copy = self.manifest.buckets.get(&bucket.name);
+        copy.is_some_and(|it| args.from_copy || (it.is_complete && is_unfilled))
+    }
+
     /// Fills `summary` with the plan, and returns the buckets that come from the archive.
     #[boxed]
     async fn plan(
@@ -329,7 +362,7 @@ impl Past {
             .snapshot
             .iter()
             .flat_map(|it| &it.commit.buckets)
-            .filter(|it| names.contains(&it.name.as_str()))
+            .filter(|it| names.contains(&it.name.as_str()) && !self.prefers_copy(it, args))
         {
             let (from, into) =
                 (bucket.name.clone(), args.new_name.clone().unwrap_or_else(|| bucket.name.clone()));
@@ -368,7 +401,8 @@ impl Past {
             );
             summary.doubts = doubts(snapshot, time, &archived, parts);
         }
-        let doubt = self.doubt.iter().filter(|_| args.bucket.is_none());
+        summary.doubts.extend(summary.buckets.iter().filter_map(|it| it.doubt.clone()));
+        let doubt = self.doubt.iter().filter(|_| !args.in_place && !args.undo_revocations);
         summary.doubts.extend(doubt.map(|it| format!("{REVOKED}: {it}")));
         Ok(archived)
     }
@@ -404,9 +438,9 @@ impl Past {
                     let files = (self.manifest.export.clone(), later);
                     pair.preview(files, args.pair.access.passphrase()?).await
                 };
-                let later = self.later_manifest(pair).await?.map(|it| it.export);
+                let later = self.later_manifest(pair).await?.filter(|_| !args.undo_revocations);
                 // An attacker may have written the later one, and must not be able to prevent the restore.
-                let (plan, request) = match Box::pin(preview(later)).await {
+                let (plan, request) = match Box::pin(preview(later.map(|it| it.export))).await {
                     Ok(checked) => checked,
                     Err(error) => {
                         summary.doubts.extend(dry_run.then(|| format!("{REVOKED}: {error:#}")));
@@ -420,6 +454,7 @@ impl Past {
             }
         };
         summary.withheld.clone_from(&settings.withheld);
+        summary.narrowed.clone_from(&settings.narrowed);
         if dry_run && has_settings {
             show(export::render_entries(&settings).trim_end());
         }
@@ -479,6 +514,7 @@ pub(super) async fn run(
             summary.failed.extend(result.err().map(|it| with_causes(it.as_ref())));
         }
         summary.buckets.retain(|it| !is_open(it));
+        summary.doubts.extend(restore.doubts(&summary.buckets, past.snapshot.as_ref()).await?);
         if !archived.is_empty() {
             summary.archived = follow(pair, &archived).await?;
             let is_empty = summary.archived.iter().all(|it| it.compared == 0);
@@ -488,13 +524,5 @@ pub(super) async fn run(
                 .extend(unmatched.map(|it| format!("no key started with {it:?} at that time")));
         }
     }
-    let warnings = [&summary.without_backup, &summary.incomplete, &summary.doubts];
-    let is_exact = warnings.iter().all(|it| it.is_empty())
-        && summary.archived.iter().all(|it| it.differences == 0);
-    let exit = match is_exact && summary.silent_since.is_none() {
-        _ if !summary.failed.is_empty() => Exit::Failed,
-        true => Exit::Ok,
-        false => Exit::Warn,
-    };
-    Ok(Report::formatted(output, &summary, render)?.exit(exit))
+    Ok(Report::formatted(output, &summary, render)?.exit(summary.exit()))
 }

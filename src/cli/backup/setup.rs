@@ -33,6 +33,12 @@ const RETENTION_DAYS_DEFAULT: u32 = 30;
 /// The number of copies that get the name of their source. The sender's policy must list them.
 const NAMED_COPIES_MAX: usize = 48;
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+enum CopiesArg {
+    On,
+    Off,
+}
+
 #[derive(Args, Debug)]
 pub(crate) struct SetupArgs {
     /// Buckets to add to the backup [default: all present and future buckets]
@@ -45,6 +51,13 @@ pub(crate) struct SetupArgs {
     /// none]
     #[arg(long, value_name = "BYTES", value_parser = parse_byte_limit)]
     bandwidth: Option<u64>,
+    /// Whether a second cluster also gets a readable exact copy of each versioned bucket, which takes as much
+    /// space again [default: the current choice, or on]
+    #[arg(long, value_enum, value_name = "STATE")]
+    copies: Option<CopiesArg>,
+    /// Confirm that this cluster replaces the one that wrote the archive, so that restores choose its state
+    #[arg(long)]
+    replace: bool,
     /// Change the passphrase, which uploads everything again, or shorten the retention although that deletes
     /// history
     #[arg(long)]
@@ -119,6 +132,26 @@ struct Setup<'a> {
 impl Setup<'_> {
     fn is_named(&self, bucket: &str) -> bool {
         self.args.buckets.is_empty() || self.args.buckets.iter().any(|it| it == bucket)
+    }
+
+    fn has_copies(&self) -> bool {
+        let current = self.before.destination.is_none() || self.before.has_copies;
+        self.pair.backup.cluster.is_some()
+            && self.args.copies.map_or(current, |it| it == CopiesArg::On)
+    }
+
+    /// Refuses to hide another cluster's archive at a provider, where that cluster would not notice.
+    async fn check_succession(&self) -> anyhow::Result<()> {
+        if self.args.replace || self.pair.backup.provided.is_none() {
+            return Ok(());
+        }
+        let mut history = self.pair.backup.history(None).await?;
+        ensure!(
+            history.select(&self.before.lineage) || history.names().next().is_none(),
+            "the bucket has the archive of another cluster, which restores would no longer choose; use another \
+             bucket, or confirm with --replace that this cluster replaces the other"
+        );
+        Ok(())
     }
 
     /// Returns the copy from which `bucket` was restored under its own name.
@@ -257,7 +290,7 @@ impl Setup<'_> {
         status: &BackupStatus,
         free: &mut usize,
     ) -> anyhow::Result<Option<(String, bool)>> {
-        if self.pair.backup.cluster.is_none() {
+        if !self.has_copies() {
             return Ok(None);
         }
         let current = status.buckets.iter().find(|it| it.bucket == bucket.name && it.is_exact);
@@ -372,6 +405,7 @@ impl Setup<'_> {
         if !self.args.force {
             self.check(&passphrase, &source, &copies).await?;
         }
+        self.check_succession().await?;
         let named: Vec<_> = copies
             .iter()
             .filter(|it| it.copy == it.bucket && !it.copy.starts_with(COPY_PREFIX))
@@ -384,7 +418,7 @@ impl Setup<'_> {
             access_key_id: key.id,
             secret_access_key: key.secret,
             ca_pem: backup.addresses.ca_pem()?,
-            accepts_exact: backup.cluster.is_some(),
+            accepts_exact: self.has_copies(),
             archive_bucket: backup.provided.as_ref().map(|it| it.0.clone()),
             retention_days: Some(source.retention_days),
             bandwidth: self.args.bandwidth.or(self.before.bandwidth).filter(|it| *it > 0),
@@ -462,6 +496,9 @@ impl Setup<'_> {
             |copy: &String| status.buckets.iter().any(|it| it.copy.as_ref() == Some(copy));
         summary.unused =
             self.coverages.iter().map(|it| it.0.clone()).filter(|it| !is_used(it)).collect();
+        if self.args.copies.is_none() && status.buckets.iter().any(|it| it.is_exact) {
+            summary.remarks.push("Versioned buckets are in the archive and in exact copies; --copies off ends the copies.".to_owned());
+        }
         for state in status.buckets {
             let Some(copy) =
                 state.copy.filter(|_| state.state.without_following() == BackupState::Complete)
@@ -472,20 +509,14 @@ impl Setup<'_> {
                 });
                 continue;
             };
-            if !state.is_exact {
-                let (retention_days, earliest_unix_ms) =
-                    (source.retention_days, archived_since * 1_000);
-                summary.protected.push(Protected {
-                    bucket: state.bucket,
-                    retention_days,
-                    earliest_unix_ms,
-                });
-                continue;
+            let mut earliest = archived_since;
+            if state.is_exact {
+                let days = self.args.retention_days.filter(|_| self.is_named(&state.bucket));
+                let coverage = self.pair.retain(source, &copy, days).await?;
+                let copied = coverage.earliest(self.pair.now()).max(coverage.filled.unwrap_or(0));
+                earliest = earliest.min(copied);
             }
-            let days = self.args.retention_days.filter(|_| self.is_named(&state.bucket));
-            let coverage = self.pair.retain(source, &copy, days).await?;
-            let earliest = coverage.earliest(self.pair.now()).max(coverage.filled.unwrap_or(0));
-            let (bucket, retention_days) = (state.bucket, coverage.retention_days);
+            let (bucket, retention_days) = (state.bucket, source.retention_days);
             summary.protected.push(Protected {
                 bucket,
                 retention_days,

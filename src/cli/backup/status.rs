@@ -41,7 +41,7 @@ fn render_backup(status: &BackupStatus) -> String {
             BackupState::Failing => "failing",
             BackupState::Other => "unknown",
         };
-        let kind = if it.is_exact { "exact" } else { "archive" };
+        let kind = if it.is_exact { "archive, exact" } else { "archive" };
         table.row([
             it.bucket.clone(),
             or_dash(it.copy.as_ref()),
@@ -102,12 +102,13 @@ pub(super) async fn cancel(
 /// Fails unless the backup gets everything that was written before the call.
 #[boxed]
 async fn save_everything(admin: &AdminClient) -> anyhow::Result<()> {
-    let (clock, mut status) = (&admin.environment.clock, admin.get(endpoints::GET_BACKUP).await?);
-    let (started, mut copies) =
-        (clock.monotonic(), Vec::from_iter(status.buckets.iter().map(|it| it.bucket.clone())));
-    if status.destination.is_none() {
+    if admin.get(endpoints::GET_BACKUP).await?.destination.is_none() {
         return Ok(());
     }
+    let (clock, (mut status, is_saved)) =
+        (&admin.environment.clock, save(admin, PENDING, Some(PATIENCE)).await?);
+    let (started, mut copies) =
+        (clock.monotonic(), Vec::from_iter(status.buckets.iter().map(|it| it.bucket.clone())));
     loop {
         copies.retain(|name| {
             status
@@ -115,13 +116,12 @@ async fn save_everything(admin: &AdminClient) -> anyhow::Result<()> {
                 .iter()
                 .any(|it| it.bucket == *name && it.is_exact && it.state != BackupState::Complete)
         });
-        if copies.is_empty() || clock.monotonic().since(started) >= PATIENCE {
+        if copies.is_empty() || !is_saved || clock.monotonic().since(started) >= PATIENCE {
             break;
         }
         clock.sleep(POLL_INTERVAL).await;
         status = admin.get(endpoints::GET_BACKUP).await?;
     }
-    let (status, is_saved) = save(admin, PENDING, Some(PATIENCE)).await?;
     let problem = status.buckets.iter().find_map(|it| it.problem.as_deref());
     if !is_saved || !copies.is_empty() || problem.is_some() {
         let pending = status.buckets.iter().map(|it| it.pending).sum::<u64>();

@@ -55,6 +55,8 @@ pub(crate) struct TestArgs {
 #[derive(Default, Serialize)]
 pub(super) struct Tested {
     bucket: String,
+    /// Whether the data is that of a copy, and not of the archive.
+    is_copy: bool,
     pub(super) versions: u64,
     pub(super) entries: u64,
     pub(super) bytes: u64,
@@ -81,7 +83,7 @@ fn render(summary: &Summary) -> String {
         let [versions, entries, skipped] =
             [it.versions, it.entries, it.skipped].map(|it| it.to_string());
         table.row([
-            escape(&it.bucket).to_string(),
+            format!("{}{}", escape(&it.bucket), if it.is_copy { " (copy)" } else { "" }),
             versions,
             entries,
             ByteCount(it.bytes).to_string(),
@@ -308,9 +310,11 @@ async fn examine(
     if summary.is_recorded && summary.failures.is_empty() {
         show("Comparing the cluster with the archive.");
         (status, _) = save(&pair.local.admin, COMPARED, None).await?;
-        let archived = status.buckets.iter().filter(|it| !it.is_exact);
         summary.failures.extend(
-            archived.filter_map(|it| Some(format!("{}: {}", it.bucket, it.problem.as_ref()?))),
+            status
+                .buckets
+                .iter()
+                .filter_map(|it| Some(format!("{}: {}", it.bucket, it.problem.as_ref()?))),
         );
         if let Some(source) = source.filter(|_| status.retention_days.is_none()) {
             summary.retention_days = Some(source.retention_days);
@@ -334,7 +338,7 @@ async fn examine_copies(
         let cut = Cut { time: pair.now(), arrived_by: pair.now() };
         let (contents, known) =
             (Contents { backup: &pair.backup, bucket, cut }, local().find(|it| it.bucket == *name));
-        let mut tested = Tested { bucket: name.clone(), ..Tested::default() };
+        let mut tested = Tested { bucket: name.clone(), is_copy: true, ..Tested::default() };
         let result = async {
             known.and_then(|it| it.problem.clone()).map_or(Ok(()), |it| Err(anyhow!(it)))?;
             ensure!(contents.exists().await?, "its copy {} is missing or was emptied", bucket.copy);

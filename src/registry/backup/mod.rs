@@ -5,11 +5,12 @@ mod gaps;
 mod plan;
 mod restored;
 
-pub use crate::identities::withhold_later_revocations;
+pub use crate::identities::{Withheld, withhold_later_revocations};
 pub use arrival::Arrival;
 pub use gaps::Gaps;
 pub use plan::{
     ARCHIVE_BUCKET, BackupCopy, BackupPlan, BackupTest, COPY_PREFIX, CopyStage, EXACT_PREFIX,
     HISTORY_BUCKET, INVENTORY_BUCKET, TargetRole, backup_label,
 };
+pub(crate) use restored::withhold_bucket_access;
 pub use restored::{denials_of_bucket, pause_expiry, rename_bucket};

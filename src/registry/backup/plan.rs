@@ -106,7 +106,7 @@ pub struct BackupPlan {
     pub created: UnixMillis,
     /// The address and the key of the backup, with its inventory as the bucket.
     pub destination: Target,
-    /// Whether the backup is a Quorate cluster.
+    /// Whether versioned buckets also get exact copies.
     pub accepts_exact: bool,
     /// The key that protects the archive.
     pub export_key: ExportKey,
@@ -154,7 +154,8 @@ impl BackupPlan {
         bucket.settings.is_home() && self.chosen.as_ref().is_none_or(is_chosen)
     }
 
-    /// Returns whether `bucket` gets an exact copy. The archive holds all other covered buckets.
+    /// Returns whether `bucket` gets an exact copy. That lacks owners, ACLs and old versions, so the archive
+    /// holds the bucket too.
     #[must_use]
     pub fn copies_exactly(&self, bucket: &BucketRecord) -> bool {
         self.accepts_exact && bucket.is_versioned()

@@ -3,13 +3,19 @@
 //! # Invariants
 //! 1. A bucket under a new name keeps the restrictions of its policy.
 //! 2. A bucket under a new name sends no events, replicas or access logs to the original's targets.
+//! 3. A bucket gives nobody access that it has taken away later.
+
+use std::collections::BTreeMap;
 
 use crate::entries::{BucketEntry, Entry, EntryKey};
 use crate::identities::{Account, IdentityKind, account_in, is_account_row};
 use crate::records::BucketName;
 use crate::service::Registry;
 use crate::settings::policy::IdentityPolicy;
-use crate::settings::{LifecycleRule, Policy, Subscriptions};
+use crate::settings::{
+    BucketSettings, Grantee, LifecycleRule, Ownership, Permission, Policy, Purpose, Right, Rights,
+    Subscriptions,
+};
 
 /// Gives a bucket a new name, rewrites the resources of its policy for that name, and removes its
 /// subscriptions and its access logging.
@@ -50,6 +56,81 @@ pub fn pause_expiry(entry: &mut BucketEntry) -> Vec<LifecycleRule> {
     paused
 }
 
+/// Removes the grants, of the operator and of the ACL, that `later` lacks.
+fn withhold_grants(entry: &mut BucketEntry, later: &BucketSettings) {
+    entry.settings.grants.retain(|account, own| {
+        let newer = later.grants.get(account).copied().unwrap_or_default();
+        let rights = [Right::Read, Right::Write, Right::Owner];
+        if rights.iter().any(|it| own.has(*it) && !newer.has(*it)) {
+            let [read, write, owner] = rights.map(|it| own.has(it) && newer.has(it));
+            *own = Rights { read, write, owner };
+        }
+        *own != Rights::default()
+    });
+    let (owner, newer) =
+        (Grantee::User(entry.owner.clone()), later.acl.clone().unwrap_or_default());
+    if let Some(acl) = &mut entry.settings.acl {
+        acl.0.retain(|(grantee, own)| {
+            let is_kept = |it: &Permission| [*own, Permission::FullControl].contains(it);
+            *grantee == owner || newer.0.iter().any(|it| it.0 == *grantee && is_kept(&it.1))
+        });
+    }
+}
+
+/// Takes the access from one bucket that its `later` settings no longer give.
+fn withhold_access(entry: &mut BucketEntry, later: &BucketSettings) {
+    withhold_grants(entry, later);
+    let settings = &mut entry.settings;
+    if Policy::narrow(&mut settings.policy, later.policy.as_ref()) {
+        settings.policy_as_given = None;
+    }
+    let (mut blocked, newer) = (settings.blocked(), later.blocked());
+    blocked.ignore_public_acls |= newer.ignore_public_acls;
+    blocked.restrict_public_buckets |= newer.restrict_public_buckets;
+    if blocked != settings.blocked() {
+        settings.public_access = Some(blocked);
+    }
+    if settings.heeds_object_acls() && !later.heeds_object_acls() {
+        settings.ownership = Some(Ownership::BucketOwnerEnforced);
+    }
+    let purpose = Purpose::Notification;
+    let (kept, ended): (Vec<_>, Vec<_>) = settings
+        .subscriptions
+        .of(purpose)
+        .partition(|it| later.subscriptions.find(purpose, &it.target).is_some());
+    if !ended.is_empty() {
+        let kept = kept.into_iter().map(|it| (it.target.clone(), it.rules.clone())).collect();
+        settings.subscriptions.replace(purpose, kept);
+    }
+    settings.logging.take_if(|it| later.logging.as_ref() != Some(it));
+}
+
+/// Takes the access from the buckets in `entries` that they no longer give in `later`, and describes each change.
+/// A bucket that was deleted has revoked nothing.
+pub(crate) fn withhold_bucket_access(entries: &mut [Entry], later: &[Entry]) -> Vec<String> {
+    let (mut buckets, mut notes) = (BTreeMap::new(), Vec::new());
+    for entry in later {
+        if let Entry::Bucket(it) = entry {
+            buckets.insert((&it.name, it.created), it);
+        }
+    }
+    for entry in entries {
+        let Entry::Bucket(entry) = entry else { continue };
+        let (name, before) = (entry.name.clone(), entry.settings.clone());
+        let Some(newer) = buckets.get(&(&name, entry.created)) else { continue };
+        withhold_access(entry, &newer.settings);
+        if entry.settings != before {
+            notes.push(format!("bucket {name} lost grants, public access or recipients later"));
+        }
+        if entry.owner != newer.owner {
+            notes.push(format!(
+                "bucket {name} got another owner later; check it with 'quorate bucket info'"
+            ));
+        }
+    }
+    notes
+}
+
 /// Describes the identity policies in `entries` whose `Deny` or `NotResource` may restrict the bucket
 /// `old` more than the bucket `new`. Actions and conditions are disregarded, so the list may be too long.
 #[must_use]
@@ -78,6 +159,13 @@ fn denials_in(account: &Account, old: &str, new: &str) -> Vec<String> {
 }
 
 impl Registry {
+    /// Takes the access from the buckets in `entries` that they no longer give in this cluster.
+    pub fn withhold_local_revocations(&self, entries: &mut [Entry]) -> Vec<String> {
+        let keys = entries.iter().map(Entry::key).filter(|it| matches!(it, EntryKey::Bucket(_)));
+        let local = Vec::from_iter(keys.filter_map(|key| self.entry(&key).entry));
+        withhold_bucket_access(entries, &local)
+    }
+
     /// Works like [`denials_of_bucket`] for the entries in this node's replica.
     #[must_use]
     pub fn local_denials_of_bucket(&self, old: &str, new: &str) -> Vec<String> {
@@ -96,11 +184,13 @@ mod tests {
     use quorate_cluster::tables::Level;
 
     use super::{BucketEntry, IdentityKind, IdentityPolicy, LifecycleRule, Policy};
-    use super::{denials_in, pause_expiry, rename_bucket};
+    use super::{
+        Entry, Right, Rights, denials_in, pause_expiry, rename_bucket, withhold_bucket_access,
+    };
     use crate::identities::{AccountEdit, NewAccessKey};
     use crate::records::{OwnerId, Versioning};
     use crate::settings::lifecycle::Expiration;
-    use crate::settings::{AccessLogging, BucketSettings};
+    use crate::settings::{AccessLogging, BucketSettings, CannedAcl};
 
     fn bucket(settings: BucketSettings) -> BucketEntry {
         BucketEntry {
@@ -122,6 +212,26 @@ mod tests {
         let text = json!({"Version": "2012-10-17", "Statement": [statement]}).to_string();
         let policy = Some(Policy::from(text.clone()));
         BucketSettings { policy, policy_as_given: Some(text), ..<_>::default() }
+    }
+
+    #[test]
+    fn only_the_same_bucket_revokes_access() {
+        let [owner, guest] = ["o", "guest"].map(|it| OwnerId(it.to_owned()));
+        let granting =
+            |rights| BucketSettings { grants: [(guest.clone(), rights)].into(), ..<_>::default() };
+        let acl = CannedAcl::PublicRead.list(&owner, &owner);
+        let mut entries =
+            [Entry::Bucket(Box::new(bucket(BucketSettings { acl, ..granting(Rights::all()) })))];
+        let later = bucket(granting(Rights::only(Right::Read)));
+        let namesake = BucketEntry { created: UnixMillis(2), ..later.clone() };
+
+        let notes = [namesake, later]
+            .map(|it| withhold_bucket_access(&mut entries, &[Entry::Bucket(Box::new(it))]));
+
+        let [Entry::Bucket(entry)] = entries else { panic!() };
+        assert_eq!(notes.map(|it| it.len()), [0, 1]);
+        assert_eq!(entry.settings.grants[&guest], Rights::only(Right::Read));
+        assert!(!entry.settings.acl.unwrap().is_public());
     }
 
     #[test]

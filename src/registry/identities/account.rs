@@ -379,6 +379,17 @@ impl Account {
         }
     }
 
+    pub(super) const fn table_mut(
+        &mut self,
+        kind: IdentityKind,
+    ) -> &mut BTreeMap<String, Arc<Identity>> {
+        match kind {
+            IdentityKind::User => &mut self.users,
+            IdentityKind::Group => &mut self.groups,
+            IdentityKind::Role => &mut self.roles,
+        }
+    }
+
     /// Returns the users, the groups or the roles, ordered by lowercase name.
     pub fn identities(&self, kind: IdentityKind) -> impl Iterator<Item = &Arc<Identity>> {
         self.table(kind).values()

@@ -2,7 +2,6 @@
 //!
 //! Every method that names an identity fails with [`IamError::NoSuchEntity`] if it does not exist.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::account::{Account, Identity, IdentityKind, RoleSettings, TagMap};
@@ -55,20 +54,12 @@ impl Account {
 }
 
 impl AccountEdit<'_> {
-    const fn table_mut(&mut self, kind: IdentityKind) -> &mut BTreeMap<String, Arc<Identity>> {
-        match kind {
-            IdentityKind::User => &mut self.account.users,
-            IdentityKind::Group => &mut self.account.groups,
-            IdentityKind::Role => &mut self.account.roles,
-        }
-    }
-
     pub(super) fn identity_mut(
         &mut self,
         kind: IdentityKind,
         name: &str,
     ) -> Result<&mut Identity, IamError> {
-        let found = self.table_mut(kind).get_mut(&name.to_ascii_lowercase());
+        let found = self.account.table_mut(kind).get_mut(&name.to_ascii_lowercase());
         found.map(Arc::make_mut).ok_or_else(|| IamError::missing(kind.noun(), name))
     }
 
@@ -91,7 +82,9 @@ impl AccountEdit<'_> {
         let items = format!("{}s in an account", kind.noun());
         IamError::check_room(self.table(kind).len(), rules(kind).count_max, &items)?;
         let identity = Arc::new(identity);
-        self.table_mut(kind).insert(identity.name.to_ascii_lowercase(), Arc::clone(&identity));
+        self.account
+            .table_mut(kind)
+            .insert(identity.name.to_ascii_lowercase(), Arc::clone(&identity));
         Ok(identity)
     }
 
@@ -184,7 +177,7 @@ impl AccountEdit<'_> {
     ) -> Result<(), IamError> {
         let mut identity = Identity::clone(self.identity(kind, name)?);
         let old = name.to_ascii_lowercase();
-        self.table_mut(kind).remove(&old);
+        self.account.table_mut(kind).remove(&old);
         identity.name = new_name.map_or(identity.name, str::to_owned);
         identity.path = new_path.map_or(identity.path, str::to_owned);
         if kind == IdentityKind::User {
@@ -253,7 +246,7 @@ impl AccountEdit<'_> {
         name: &str,
     ) -> Result<(), IamError> {
         let lowercase = name.to_ascii_lowercase();
-        let removed = self.table_mut(kind).remove(&lowercase);
+        let removed = self.account.table_mut(kind).remove(&lowercase);
         removed.ok_or_else(|| IamError::missing(kind.noun(), name))?;
         self.redirect_references(kind, &lowercase, None);
         Ok(())

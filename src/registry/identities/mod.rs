@@ -34,6 +34,7 @@ mod session_values;
 mod sessions;
 mod storage;
 mod withheld;
+mod withheld_rights;
 
 pub use access_keys::NewAccessKey;
 pub use account::{
@@ -48,7 +49,7 @@ pub use principal::{Principal, PrincipalKind};
 pub use revocation::OperatorSignIn;
 pub use session_values::{ALL_ABSENT_KEYS, TRANSITIVE_TAGS, UNKNOWN_KEYS};
 pub use sessions::{SessionCredentials, SessionRequest, SessionSubject};
-pub use withheld::withhold_later_revocations;
+pub use withheld::{Withheld, withhold_later_revocations};
 
 pub(super) use index::IdentityIndex;
 pub(super) use storage::{account_of_row, is_account_log_row, is_account_row};

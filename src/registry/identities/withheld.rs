@@ -1,10 +1,10 @@
-//! The revocations that a later export implies for the credentials and accounts of an earlier one.
+//! The revocations that a later export implies for the credentials, accounts and buckets of an earlier one.
 //!
 //! Both exports come from one cluster, so a comparison of their values suffices. The revisions that
 //! `retained` compares are ignored, because an attacker may have written the later export.
 //!
 //! # Invariants
-//! 1. The later export only takes access away. No secret, identity or policy is copied from it.
+//! 1. The later export only takes access away. No secret, identity or right is copied from it.
 //! 2. The same two exports always yield equivalent accounts, so a restore can be run again.
 //!
 //! # Failure handling
@@ -16,10 +16,12 @@ use std::sync::Arc;
 
 use quorate_base::env::{Entropy, UnixMillis};
 
+use crate::backup::withhold_bucket_access;
 use crate::credentials::generate_credential;
 use crate::entries::{CredentialEntry, Entry};
 use crate::named_keys::is_named_key_id;
 use crate::root::ROOT_OWNER_ID;
+use crate::settings::policy::IdentityPolicy;
 
 use super::account::{AccessKey, Account, IdentityKind};
 use super::storage::{decode, encode, is_account_row};
@@ -32,17 +34,26 @@ pub(crate) fn account_in(entry: &Entry) -> Option<Account> {
     }
 }
 
-/// Makes the secrets in `entries` unusable that `later`, a newer export of the same cluster, no longer
-/// accepts. Returns one sentence for each change, with its remedy.
+/// The access that a restore does not bring back, as one sentence for each change.
+#[derive(Debug, Default)]
+pub struct Withheld {
+    /// The secrets and identities that no longer work at all, with their remedies.
+    pub revoked: Vec<String>,
+    /// The policies, identities and buckets that allow less. They may also allow less than they did later.
+    pub narrowed: Vec<String>,
+}
+
+/// Takes the access from `entries` that `later`, a newer export of the same cluster, no longer gives.
 ///
-/// The credential of an account gets a random secret, unless it is a root credential. Access keys,
-/// users and groups are disabled. Roles and policies stay as they are.
+/// The credential of an account gets a random secret, unless it is a root credential. Access keys and
+/// identities are disabled, or lose rights.
 pub fn withhold_later_revocations(
     entries: &mut Vec<Entry>,
     later: &[Entry],
     entropy: &dyn Entropy,
-) -> Vec<String> {
+) -> Withheld {
     let (mut rows, mut owners, mut notes) = (BTreeMap::new(), BTreeSet::new(), Vec::new());
+    let mut narrowed = withhold_bucket_access(entries, later);
     for entry in later {
         let Entry::Credential(row) = entry else { continue };
         rows.insert(row.id.as_str(), &**row);
@@ -72,16 +83,22 @@ pub fn withhold_later_revocations(
         let exists = account.owner.0 == ROOT_OWNER_ID || owners.contains(&account.owner);
         let newer = newer.filter(|_| exists).and_then(|it| decode(&it.secret).ok());
         let newer = newer.unwrap_or_else(|| Account::new(account.owner.clone()));
-        let withheld = account.withhold(&newer);
-        if withheld.is_empty() {
+        let (revoked, rights) = (account.withhold(&newer), account.withhold_rights(&newer));
+        if revoked.is_empty() && rights.is_empty() {
             return true;
         }
-        notes.extend(withheld);
+        notes.extend(revoked);
+        narrowed.extend(rights);
         let Ok(text) = encode(&account, entropy.next_id()) else { return false };
         row.secret = text;
         true
     });
-    notes
+    Withheld { revoked: notes, narrowed }
+}
+
+/// Returns whether the policy of a key has become narrower. A key without one has all rights of its user.
+fn is_narrowed(own: Option<&IdentityPolicy>, later: Option<&IdentityPolicy>) -> bool {
+    later.is_some() && own.is_none_or(|it| it.narrowed(later).as_ref() != own)
 }
 
 /// Replaces the secret of a credential that was deleted or rotated. The account keeps its buckets.
@@ -110,36 +127,65 @@ impl Account {
     /// Applies the revocations of `later` as one change, and describes each of them.
     fn withhold(&mut self, later: &Self) -> Vec<String> {
         self.revision = self.revision.saturating_add(1);
-        let mut notes = self.withhold_identities(IdentityKind::User, later);
-        notes.extend(self.withhold_identities(IdentityKind::Group, later));
+        let floors = later.session_floors();
+        let has_ended_sessions =
+            self.session_floors().iter().any(|(id, own)| floors.get(id) > Some(own));
+        let mut notes = Vec::new();
+        for kind in IdentityKind::ALL {
+            notes.extend(self.withhold_identities(kind, later));
+        }
         let mut keys = std::mem::take(&mut self.keys);
         for key in keys.values_mut() {
             notes.extend(self.withhold_key(Arc::make_mut(key), later));
         }
         self.keys = keys;
+        if has_ended_sessions {
+            self.sessions_from = self.revision;
+            let note = || {
+                format!(
+                    "sessions of account {} were revoked later, so all have ended",
+                    self.number()
+                )
+            };
+            notes.extend(notes.is_empty().then(note));
+        }
         notes
     }
 
-    /// Disables the users or the groups that `later` has disabled, and the users that it has deleted.
+    /// Returns the revisions before which the tokens of the account, its identities and its keys are revoked.
+    fn session_floors(&self) -> BTreeMap<&str, u64> {
+        let identities = IdentityKind::ALL.into_iter().flat_map(|kind| self.identities(kind));
+        let keys = self.keys().map(|it| (it.id.as_str(), it.sessions_from));
+        identities
+            .map(|it| (it.id.as_str(), it.sessions_from))
+            .chain(keys)
+            .chain([("", self.sessions_from)])
+            .collect()
+    }
+
+    /// Disables the identities that `later` has disabled, and the users and roles that it has deleted.
     fn withhold_identities(&mut self, kind: IdentityKind, later: &Self) -> Vec<String> {
-        let (number, noun, mut notes) = (self.number(), kind.noun(), Vec::new());
+        let (number, noun, revision, mut notes) =
+            (self.number(), kind.noun(), self.revision, Vec::new());
         let is_disabled: BTreeMap<&str, bool> =
             later.identities(kind).map(|it| (it.id.as_str(), it.is_disabled)).collect();
-        let is_user = kind == IdentityKind::User;
-        let table = if is_user { &mut self.users } else { &mut self.groups };
-        for identity in table.values_mut().filter(|it| !it.is_disabled) {
+        for identity in self.table_mut(kind).values_mut().filter(|it| !it.is_disabled) {
             let cause = match is_disabled.get(identity.id.as_str()).copied() {
                 Some(true) => "disabled",
                 // Disabling a deleted group would lock out the users who have outlived it.
-                None if is_user => "deleted",
+                None if kind != IdentityKind::Group => "deleted",
                 _ => continue,
             };
             let identity = Arc::make_mut(identity);
-            (identity.is_disabled, identity.sessions_from) = (true, self.revision);
+            (identity.is_disabled, identity.sessions_from) = (true, revision);
             let name = &identity.name;
+            let remedy = match kind {
+                IdentityKind::Role => "create it again".to_owned(),
+                _ => format!("run 'quorate {noun} --account {number} enable {name}'"),
+            };
             notes.push(format!(
                 "the {noun} {name} of account {number} was {cause} later, so it is disabled; if \
-                 you trust it, run 'quorate {noun} --account {number} enable {name}'"
+                 you trust it, {remedy}"
             ));
         }
         notes
@@ -167,6 +213,9 @@ impl Account {
                 ("rotated", format!("replace it with '{command} create'"))
             }
             Some(it) if it.is_disabled => ("disabled", enable),
+            Some(it) if is_narrowed(key.policy.as_ref(), it.policy.as_ref()) => {
+                ("restricted", enable)
+            }
             Some(it) => {
                 let end = it.expires.filter(|end| key.expires.is_none_or(|own| *end < own))?;
                 key.expires = Some(end);
@@ -245,7 +294,7 @@ mod tests {
         ];
         let mut entries = earlier.to_vec();
 
-        let notes = withhold_later_revocations(&mut entries, &later, &OsEntropy::new());
+        let notes = withhold_later_revocations(&mut entries, &later, &OsEntropy::new()).revoked;
 
         let is_random = |it: &Entry| matches!(it, Entry::Credential(row) if row.secret.len() == 40);
         assert_eq!(notes.len(), 3);
@@ -267,7 +316,8 @@ mod tests {
         edit.delete_identity(IdentityKind::User, "eve").unwrap();
         edit.create_user("eve", "/").unwrap();
 
-        let notes = withhold_later_revocations(&mut entries, &export(&edit.account), &entropy);
+        let notes =
+            withhold_later_revocations(&mut entries, &export(&edit.account), &entropy).revoked;
 
         assert_eq!(notes.len(), 6, "{notes:?}");
         assert_eq!(usable(&entries[0]), ["ann", "KEPT"]);
@@ -283,7 +333,7 @@ mod tests {
         for (later, expected) in [(&earlier[..], 8), (&earlier[..1], 0), (&earlier[..0], 0)] {
             let mut entries = earlier.clone();
 
-            let notes = withhold_later_revocations(&mut entries, later, &entropy);
+            let notes = withhold_later_revocations(&mut entries, later, &entropy).revoked;
 
             assert_eq!(usable(&entries[0]).len(), expected);
             assert_eq!(notes.is_empty(), entries == earlier);

@@ -74,6 +74,16 @@ pub(crate) struct Work {
     pub(crate) error: Option<String>,
 }
 
+impl Work {
+    /// The time of an item that has not changed, and only moves to another file.
+    pub(crate) const NEVER: UnixMillis = UnixMillis(u64::MAX);
+
+    /// Returns whether the archive may lack the item.
+    pub(crate) fn is_change(&self) -> bool {
+        self.since != Self::NEVER
+    }
+}
+
 /// A bucket in a commit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ArchivedBucket {

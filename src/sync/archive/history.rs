@@ -18,6 +18,8 @@ use super::provider::{Provider, list_current, list_versions};
 
 /// The number of unusable commits after which a search ends.
 const SKIPPED_MAX: usize = 16;
+/// The time by which the clocks of a source and its provider may differ, or an upload be late, in seconds.
+pub const LAG_SECONDS_MAX: u64 = 10;
 
 /// The commits of all lineages, each with the second of its first arrival.
 pub struct History {
@@ -37,6 +39,8 @@ pub struct Snapshot {
     pub commit: Commit,
     /// The commit that followed it.
     successor: Option<Commit>,
+    /// The time beyond which neither commit proves anything, because the provider had received both.
+    horizon: UnixMillis,
     /// The reasons to doubt that it is the right one.
     pub doubts: Vec<String>,
 }
@@ -135,12 +139,16 @@ impl History {
                     let doubt =
                         cut.and_then(|it| self.doubt(name, it)).or_else(|| self.overtaking(name));
                     let doubts = skipped.chain(doubt).collect();
-                    let successor = self.successor(&provider, name).await?;
+                    let (last, successor) = self.successor(&provider, name).await?.unzip();
+                    let arrived = cut.and(self.commits.get(last.unwrap_or(name)));
+                    let horizon = arrived.map_or(u64::MAX, |it| (it + 1 + LAG_SECONDS_MAX) * 1_000);
+                    let (name, horizon) = (name.clone(), UnixMillis(horizon));
                     return Ok(Some(Snapshot {
                         provider,
-                        name: name.clone(),
+                        name,
                         commit,
                         successor,
+                        horizon,
                         doubts,
                     }));
                 }
@@ -179,7 +187,7 @@ impl History {
         &self,
         provider: &Provider,
         name: &CommitName,
-    ) -> Result<Option<Commit>, ArchiveError> {
+    ) -> Result<Option<(&CommitName, Commit)>, ArchiveError> {
         let is_next = |it: &&CommitName| {
             it.lineage == name.lineage && it.sequence.checked_sub(1) == Some(name.sequence)
         };
@@ -187,7 +195,8 @@ impl History {
         let Some(first) = first else { return Ok(None) };
         match provider.commit(first).await {
             Err(error) if error.is_transient() => Err(error),
-            next => Ok(next.ok().filter(|it| it.parent == Some(name.to_string()))),
+            Ok(next) if next.parent == Some(name.to_string()) => Ok(Some((first, next))),
+            _ => Ok(None),
         }
     }
 }
@@ -200,14 +209,17 @@ impl Snapshot {
             .successor
             .as_ref()
             .and_then(|next| Some(&next.buckets[next.index_of(bucket.slot)?]));
-        later.map_or(bucket.saved_until, |it| it.parent_until.max(bucket.saved_until))
+        bucket
+            .saved_until
+            .max(later.map(|it| it.parent_until).unwrap_or_default())
+            .min(self.horizon)
     }
 
     /// Returns the time before which the commit is known to have every change of the settings.
     #[must_use]
     pub fn settings_until(&self) -> UnixMillis {
         let later = self.successor.as_ref().map(|it| it.parent_settings_until);
-        later.unwrap_or_default().max(self.commit.collected)
+        later.unwrap_or_default().max(self.commit.collected).min(self.horizon)
     }
 
     /// Returns the last time at which the source is known to have reported on its exact copies.

@@ -106,8 +106,8 @@ impl Live {
     }
 }
 
-/// Returns parameters with which a read meets a majority. A write that it misses is marked again when it
-/// reaches the other replicas.
+/// Returns parameters with which a read meets a majority. A sloppy write may be on one replica only, so a read
+/// of one asks all replicas first.
 fn majority(bucket: &BucketRecord) -> ReplicationParams {
     let level = if bucket.level == Level::Strong { Level::Strong } else { Level::Strict };
     ReplicationParams { level, ..ReplicationParams::of(bucket) }
@@ -146,8 +146,15 @@ pub(crate) async fn read_version(
     name: Option<VersionName>,
 ) -> Result<Option<Live>, CatalogError> {
     let row = object_row(bucket, key);
-    let read =
-        catalog.read::<ObjectRow>(&row, majority(bucket), ReadDetail::RecordAndBytes).await?;
+    let at = |params| catalog.read::<ObjectRow>(&row, params, ReadDetail::RecordAndBytes);
+    let mut widest = None;
+    if bucket.level.is_sloppy() {
+        widest = at(ReplicationParams { level: Level::All, ..majority(bucket) }).await.ok();
+    }
+    let read = match widest {
+        Some(read) => read,
+        None => at(majority(bucket)).await?,
+    };
     let Some((record, state)) = read.row.as_ref().and_then(|it| Some((it, VersionState::of(it)?)))
     else {
         return Ok(None);
@@ -188,7 +195,11 @@ pub(crate) async fn read(
         }
         Position::Entry(key) => key,
     };
-    let record = Box::pin(catalog.kv().read_snapshot((bucket, key))).await?.record;
+    let at = |level| Box::pin(catalog.kv().read_snapshot_at((bucket, key), level));
+    let record = match at(Level::All).await {
+        Err(_) if bucket.settings.kv == KvMode::Siblings => at(Level::Strict).await?.record,
+        read => read?.record,
+    };
     let saved = catalog.kv().saved_entry((bucket, key), record.clone())?;
     let data = Data::Buffered(encode_message(&saved)?.into());
     let facts = entry_facts(&record, archive_key.mac(&saved.content()));

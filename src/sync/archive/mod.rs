@@ -23,7 +23,7 @@ pub use cipher::{ArchiveKey, Blob, FileId};
 pub use commit::{ArchivedBucket, Commit, CommitName};
 pub(crate) use commit::{Run, Work};
 pub use error::ArchiveError;
-pub use history::{History, Snapshot};
+pub use history::{History, LAG_SECONDS_MAX, Snapshot};
 pub(crate) use item::split_item_key;
 pub use item::{Facts, Item, SavedVersion, item_key};
 pub(crate) use leader::{is_leader, leader};

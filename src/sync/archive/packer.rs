@@ -15,8 +15,9 @@ use quorate_base::codec::Md5;
 use quorate_base::env::{Clock, Monotonic, TaskHandle};
 use quorate_cluster::tables::NodeContext;
 use quorate_macros::boxed;
+use quorate_network::client::TransportError;
 use quorate_network::client::outbound::{OutboundBody, full_body, stream_body};
-use quorate_network::client::s3::{S3Request, content_md5};
+use quorate_network::client::s3::{RemoteError, S3Request, content_md5};
 
 use super::cipher::{ArchiveKey, Blob, FileId};
 use super::error::ArchiveError;
@@ -81,6 +82,10 @@ impl Throttle {
                 file.len() as u64,
             );
             match (stored.await, delays.next()) {
+                // The status would hide a provider that hangs for as long as the repetitions take.
+                (Err(error @ RemoteError::Transport(TransportError::TooLate(_))), _) => {
+                    return Err(error.into());
+                }
                 (Err(error), Some(delay))
                     if error.status().is_none_or(|it| it >= 500 || it == 429) =>
                 {

@@ -197,25 +197,25 @@ impl Archiver {
         if is_compared {
             state = with_protection(catalog, &provider, &state).await?;
         }
-        let mut head = match self.session.head.take().filter(|it| it.0 == state.head) {
+        let known = self.session.head.take().filter(|it| it.0 == state.head);
+        let is_resumed = known.is_none();
+        let mut head = match known {
             Some((_, head)) => head,
             None => load_head(catalog, &provider, state.head.as_deref()).await?,
         };
         let session = &mut self.session;
         let retries = is_requested || session.item_retry.is_none_or(|it| it.1 <= now);
         let is_quiet = (head.queue.is_empty() || retries) && !session.is_behind;
-        let cleans = is_compared
-            || (is_quiet || state.due_lock_days(clock.wall()).is_some())
-                && cleaning.is_some_and(|it| it <= clock.wall());
-        let settings_since = session.settings_since;
+        let is_due = cleaning.is_some_and(|it| it <= clock.wall());
         let occasion = Occasion {
             replicator: &replicator,
             plan,
             state: &state,
             provider: &provider,
-            settings_since,
+            settings_since: session.settings_since,
             retries,
-            cleans,
+            cleans: is_compared || is_due && (is_quiet || state.needs_cleaning(clock.wall())),
+            is_resumed,
         };
         let outcome = occasion.write(&mut head).await?;
         session.head = Some((outcome.head, head));

@@ -15,7 +15,8 @@ use quorate_macros::boxed;
 use quorate_registry::backup::BackupPlan;
 
 use crate::archive::{
-    ArchiveError, Blob, Commit, CommitName, Cursor, FileId, Item, Provider, Row, split_item_key,
+    ArchiveError, Blob, Commit, CommitName, Cursor, FileId, Item, Provider, Row, Work,
+    split_item_key,
 };
 
 use super::index::Index;
@@ -25,8 +26,8 @@ use super::state::ArchiveState;
 
 pub(super) const DAY_MILLIS: u64 = 86_400_000;
 const CONCURRENT_REQUESTS: usize = 16;
-/// The number of items that one cleaning queues. The next one continues.
-const REQUEUED_MAX: usize = 100_000;
+/// The number of items that one cleaning queues, which each commit lists. The next cleaning continues.
+const REQUEUED_MAX: usize = 20_000;
 
 /// Returns the time of the next cleaning, unless an idle archive needs none.
 pub(super) fn next_cleaning(plan: &BackupPlan, state: &ArchiveState) -> Option<UnixMillis> {
@@ -46,8 +47,14 @@ fn floor_of(commits: &[(CommitName, UnixMillis)], cutoff: u64, head: u64) -> Opt
 }
 
 impl ArchiveState {
+    /// Returns whether a cleaning can no longer wait for a quiet time.
+    pub(super) fn needs_cleaning(&self, now: UnixMillis) -> bool {
+        let is_overdue = self.cleaned.0 > 0 && self.cleaned.0 + 2 * DAY_MILLIS <= now.0;
+        is_overdue || self.due_lock_days(now).is_some()
+    }
+
     /// Returns the length of the locks if they must be extended now.
-    pub(super) fn due_lock_days(&self, now: UnixMillis) -> Option<u32> {
+    fn due_lock_days(&self, now: UnixMillis) -> Option<u32> {
         self.lock_days.filter(|it| now.0.abs_diff(self.locked.0) >= u64::from(it / 3) * DAY_MILLIS)
     }
 }
@@ -170,13 +177,16 @@ impl Cleaning<'_> {
                 .is_some_and(|(size, used)| used * 2 < *size)
         };
         let mut select = |key, item: Item| {
-            let is_due = item.body.iter().any(is_lost)
-                || matches!(&item.body[..], [only] if is_sparse(only));
-            keys.extend((is_due && keys.len() < REQUEUED_MAX).then_some(key));
+            let since = match &item.body[..] {
+                body if body.iter().any(is_lost) => round.commit.collected,
+                [only] if is_sparse(only) => Work::NEVER,
+                _ => return,
+            };
+            keys.extend((keys.len() < REQUEUED_MAX).then_some((key, since)));
         };
         self.walk(&round.commit, &mut select).await?;
-        let (has_more, since) = (keys.len() >= REQUEUED_MAX, round.commit.collected);
-        keys.into_iter().for_each(|key| round.enqueue(key, since).is_forced = true);
+        let has_more = keys.len() >= REQUEUED_MAX;
+        keys.into_iter().for_each(|(key, since)| round.enqueue(key, since).is_forced = true);
         round.commit.transfer.take_if(|it| it.1.body.iter().any(is_lost));
         round.commit.manifest.take_if(|it| is_lost(it));
         Ok(has_more)

@@ -56,18 +56,17 @@ impl Collection {
         self.pages.iter().filter_map(|it| it.1.further).min()
     }
 
-    /// Returns whether every acknowledged write of `bucket` is on a member that has responded.
+    /// Returns whether every acknowledged write of `bucket` is on a replica that has responded.
     pub(super) fn covers(&self, catalog: &Catalog, bucket: &BucketRecord) -> bool {
-        if self.silent.is_empty() {
+        // Any node can hold the only copy of a sloppy write.
+        if bucket.level.is_sloppy() || bucket.settings.kv == KvMode::Siblings {
+            return self.silent.is_empty() && !self.pages.iter().any(|it| it.1.has_hints);
+        } else if self.silent.is_empty() {
             return true;
         }
         let (Ok(layout), n) = (catalog.coordinator().layout(), usize::from(bucket.n)) else {
             return false;
         };
-        // Any node can hold the only copy of a sloppy write.
-        if bucket.level.is_sloppy() || bucket.settings.kv == KvMode::Siblings {
-            return false;
-        }
         let mut partitions =
             shards(bucket).into_iter().flat_map(|it| layout.partitions_of_shard(&it));
         partitions.all(|partition| {

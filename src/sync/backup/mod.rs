@@ -1,7 +1,7 @@
 //! The source's side of a backup, which keeps the buckets and the settings of a cluster in another store.
 //!
-//! One worker writes the [archive](crate::archive), from the marks that all nodes collect. Another gives each
-//! versioned bucket an exact copy, if the store is a Quorate cluster. Only the first live member acts.
+//! One worker writes the [archive](crate::archive), from the marks that all nodes collect. Another also gives
+//! each versioned bucket an exact copy, if the store is a Quorate cluster. Only the first live member acts.
 //!
 //! # Invariants
 //! 1. A mark is removed only after a commit has its change, or has queued it.

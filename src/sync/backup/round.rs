@@ -36,6 +36,9 @@ const SCAN_QUEUE_MAX: usize = 256;
 const FAILED_MAX: usize = 1_000;
 /// The number of changes after which a round ends, which bounds its memory.
 const CHANGES_MAX: usize = 100_000;
+/// The age from which the mark of an unchanged item may stand for a change that was undone, in milliseconds.
+/// Repairs leave such marks too, and must not cause a commit each.
+const UNDONE_MILLIS: u64 = 5_000;
 
 /// The result of reading a queued item.
 enum Finding {
@@ -57,6 +60,8 @@ pub(super) struct Round<'a> {
     pub(super) changes: BTreeMap<Bytes, Option<Bytes>>,
     /// The earliest possible time of a change in each slot.
     pub(super) first_changes: BTreeMap<u32, UnixMillis>,
+    /// Whether a state may have come and gone, which the next commit must not deny.
+    pub(super) has_missed: bool,
     /// The reason that a slot's scan has stopped.
     pub(super) stalled: BTreeMap<u32, String>,
 }
@@ -92,7 +97,11 @@ impl Round<'_> {
         (since, marked): (UnixMillis, Marked),
     ) {
         match marked {
-            Marked::Everything => self.scan_all(),
+            Marked::Everything => {
+                self.scan_all();
+                self.first_changes.extend(slots.values().map(|it| (*it, UnixMillis(0))));
+                self.has_missed = true;
+            }
             Marked::Item(id, position) => {
                 // The overflow rows of an outbox are no versions.
                 let is_overflow = matches!(Position::parse(&position), Some(Position::Version(_, it)) if it.order() == u64::MAX);
@@ -137,6 +146,20 @@ impl Round<'_> {
         }
     }
 
+    fn note_change(&mut self, slot: u32, since: UnixMillis) {
+        let first = self.first_changes.entry(slot).or_insert(since);
+        *first = since.min(*first);
+    }
+
+    /// Ends the work on an item that equals `old`, and may have differed from it since it was marked.
+    fn pass(&mut self, key: &Bytes, old: Option<&Item>) {
+        let marked = self.queue.remove(key).filter(|it| it.since.0 > 0 && it.is_change());
+        let Some((work, (slot, _))) = marked.zip(split_item_key(key)) else { return };
+        let age = self.catalog.coordinator().context().clock.wall().0.saturating_sub(work.since.0);
+        self.has_missed |= old.is_none() || age >= UNDONE_MILLIS;
+        self.note_change(slot, work.since);
+    }
+
     fn record(
         &mut self,
         key: Bytes,
@@ -155,8 +178,7 @@ impl Round<'_> {
                 bucket.bytes.saturating_add(size(new.as_ref())).saturating_sub(size(old));
         }
         if old.zip(new.as_ref()).is_none_or(|(old, new)| !old.facts.is_same(&new.facts)) {
-            let first = self.first_changes.entry(slot).or_insert(work.since);
-            *first = work.since.min(*first);
+            self.note_change(slot, work.since);
         }
         self.changes.insert(key, new.map(|it| encode_message(&it)).transpose()?.map(Bytes::from));
         Ok(())
@@ -223,7 +245,7 @@ impl Round<'_> {
             let new = match finding {
                 Ok(Finding::Changed(new)) => new,
                 Ok(Finding::Unchanged) => {
-                    self.queue.remove(&key);
+                    self.pass(&key, old.as_ref());
                     continue;
                 }
                 Ok(Finding::Large) => {
@@ -274,6 +296,17 @@ impl Round<'_> {
         Ok(())
     }
 
+    /// Returns whether `live` starts with the first piece of `begun`.
+    async fn has_start_of(
+        &self,
+        (bucket, live): (&BucketRecord, &Live),
+        begun: &Item,
+    ) -> Result<bool, ArchiveError> {
+        let Some(first) = begun.body.first() else { return Ok(false) };
+        let piece = live.open(self.catalog, bucket, 0).await?.take(first.size as usize).await?;
+        Ok(self.key.mac(&piece) == first.mac)
+    }
+
     #[boxed]
     async fn save_large(&mut self, key: Bytes) -> Result<(), ArchiveError> {
         let (old, (bucket, position)) = (self.saved(&key).await?, self.locate(&key)?);
@@ -282,11 +315,19 @@ impl Round<'_> {
         let Some(live) = live else {
             return self.record(key, old.as_ref(), None);
         };
-        let body = begun.filter(|it| it.facts.has_same_data(&live.facts)).map(|it| it.body);
-        let mut new = Item { facts: live.facts.clone(), body: body.unwrap_or_default() };
+        let mut new = Item { facts: live.facts.clone(), body: Vec::new() };
         let is_forced = self.queue.get(&key).is_some_and(|it| it.is_forced);
-        let reused = old.as_ref().filter(|_| !is_forced);
-        let result = self.transfer((&bucket, &live), reused, &mut new).await;
+        let mut reused = old.clone().filter(|_| !is_forced);
+        match begun {
+            Some(begun) if begun.facts.has_same_data(&live.facts) => new.body = begun.body,
+            Some(begun) if self.has_start_of((&bucket, &live), &begun).await? => {
+                reused = Some(begun);
+            }
+            // A key that is overwritten faster than it is uploaded must let the others go first.
+            Some(_) => return Ok(()),
+            None => {}
+        }
+        let result = self.transfer((&bucket, &live), reused.as_ref(), &mut new).await;
         if result.is_err() || new.length() < live.length() {
             // The next attempt continues after the pieces that were read.
             if !new.body.is_empty() {
@@ -333,9 +374,18 @@ impl Round<'_> {
             || self.commit.buckets.iter().any(|it| it.has_gaps || it.problem.is_some())
     }
 
-    /// Returns the keys that wait and that `selects`, oldest first.
+    /// Returns whether a change can be saved, or a bucket scanned, without waiting for another attempt.
+    pub(super) fn lacks_changes(&self) -> bool {
+        let mut scanning = self.commit.buckets.iter().filter(|it| it.scan.is_some());
+        self.queue.values().any(|it| it.error.is_none() && it.is_change())
+            || scanning.any(|it| !self.stalled.contains_key(&it.slot))
+    }
+
+    /// Returns the keys that wait and that `selects`, oldest first. Moves wait for all changes.
     fn waiting(&self, selects: fn(&Work) -> bool) -> Vec<Bytes> {
-        let waiting = self.queue.iter().filter(|it| it.1.error.is_none() && selects(it.1));
+        let moves = !self.lacks_changes();
+        let is_due = |work: &Work| work.error.is_none() && (moves || work.is_change());
+        let waiting = self.queue.iter().filter(|it| is_due(it.1) && selects(it.1));
         let mut keys = Vec::from_iter(waiting.map(|(key, work)| (work.since, key.clone())));
         keys.sort_small();
         keys.into_iter().map(|it| it.1).collect()
@@ -364,7 +414,7 @@ impl Round<'_> {
                 }
                 continue;
             }
-            if large.is_empty() {
+            if large.is_empty() && self.waiting(|_| true).is_empty() {
                 break;
             }
             large.sort_small_by_key(|key| {

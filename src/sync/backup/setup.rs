@@ -77,7 +77,7 @@ pub struct SetBackupRequest {
     pub secret_access_key: String,
     /// The PEM certificates to trust; `null` for the system's root certificates.
     pub ca_pem: Option<String>,
-    /// Whether the backup is a Quorate cluster, which accepts exact replicas.
+    /// Whether versioned buckets also get exact copies, which only a Quorate cluster accepts.
     pub accepts_exact: bool,
     /// The bucket of the archive; `null` for `quorate-backup-plain-archive`.
     #[serde(default)]

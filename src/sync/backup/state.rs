@@ -23,6 +23,9 @@ pub(super) struct BucketProgress {
     pub(super) is_scanning: bool,
     #[serde(skip_serializing_if = "is_zero")]
     pub(super) queued: u64,
+    /// The earliest possible time of the queued changes, which is 0 if a scan has found one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) since: Option<UnixMillis>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) problem: Option<String>,
 }
@@ -39,6 +42,8 @@ pub(super) struct ArchiveState {
     pub(super) salt: String,
     pub(super) key_check: String,
     pub(super) lineage: String,
+    /// The retention, which a setup after a stop must not shorten by accident.
+    pub(super) retention_days: Option<u32>,
     /// The path of the last commit.
     pub(super) head: Option<String>,
     /// The digest of the head's manifest, and the last time at which it was known to be current.
@@ -84,6 +89,11 @@ impl ArchiveState {
         Self::stored(registry).filter(|it| it.belongs_to(plan))
     }
 
+    /// Returns the identity of the backup.
+    pub(super) fn id(&self) -> &str {
+        self.place.rsplit_once(' ').map_or("", |it| it.0)
+    }
+
     pub(super) fn has_key(&self, key: &ExportKey) -> bool {
         self.key_check == check_of(key)
     }
@@ -105,7 +115,8 @@ impl ArchiveState {
     ) -> Result<(), ArchiveError> {
         let (salt, key_check) = (plan.export_key.salt().to_owned(), check_of(&plan.export_key));
         let lineage = format!("{:013}-{salt}", now.0);
-        let new = Self { place: place_of(plan), salt, key_check, lineage, ..Self::default() };
+        let (place, retention_days) = (place_of(plan), plan.retention_days);
+        let new = Self { place, salt, key_check, lineage, retention_days, ..Self::default() };
         let start = |stored: &mut Option<Self>| {
             if stored.as_ref().is_none_or(|it| !it.belongs_to(plan)) {
                 *stored = Some(new.clone());

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use quorate_base::env::UnixMillis;
 use quorate_catalog::{Catalog, MarkRequest, Marked};
 use quorate_cluster::membership::Feature;
 use quorate_delivery::ChangeDelivery;
@@ -18,17 +19,17 @@ use crate::restore::{RestoreStatus, restore_statuses};
 
 use super::collection::Collection;
 use super::enrollment::subscription_of;
-use super::state::ArchiveState;
+use super::state::{ArchiveState, BucketProgress};
 
 /// The state of the backup of one bucket. Later releases may add values.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum BackupState {
     /// The backup has everything.
     Complete,
-    /// It has everything but recent changes.
+    /// It has everything but the changes of the last minute.
     Following,
-    /// The existing objects are being copied or compared.
+    /// Existing objects or older changes are being copied or compared.
     Copying,
     /// The copy does not advance, or lacks writes.
     Failing,
@@ -52,7 +53,7 @@ pub struct BackupBucket {
     pub bucket: String,
     /// The backup's bucket with its copy or with the archive; `null` until it has one.
     pub copy: Option<String>,
-    /// Whether it has an exact copy. Otherwise the archive holds it.
+    /// Whether it has an exact copy besides its place in the archive.
     pub is_exact: bool,
     /// The state.
     pub state: BackupState,
@@ -77,6 +78,8 @@ pub struct BackupStatus {
     pub created_unix_ms: u64,
     /// The names of the chosen buckets; `null` if all present and future buckets are backed up.
     pub chosen: Option<Vec<String>>,
+    /// Whether versioned buckets get exact copies.
+    pub has_copies: bool,
     /// The buckets that are backed up.
     pub buckets: Vec<BackupBucket>,
     /// The names of all buckets with versioning, which can have exact copies.
@@ -109,6 +112,8 @@ pub struct BackupStatus {
 
 /// The age of a pending change from which a copy lags, in seconds.
 const LAG_SECONDS: u64 = 10;
+/// The lag up to which the archive counts as following, in seconds.
+const FOLLOWING_SECONDS_MAX: u64 = 60;
 /// The lag that is a problem although deliveries succeed, in seconds.
 const LAG_SECONDS_MAX: u64 = 300;
 
@@ -119,24 +124,32 @@ pub(super) struct Lag {
     problem: Option<String>,
 }
 
+fn describe_lag(seconds: u64, error: Option<&str>) -> Option<String> {
+    let cause = error.or((seconds >= LAG_SECONDS_MAX).then_some("the backup is too slow"))?;
+    Some(format!("changes have been pending for {seconds} s: {cause}"))
+}
+
+fn seconds_since(catalog: &Catalog, time: UnixMillis) -> u64 {
+    catalog.coordinator().context().clock.wall().0.saturating_sub(time.0) / 1_000
+}
+
 impl Lag {
     pub(super) fn of(catalog: &Catalog, bucket: &BucketRecord) -> Option<Self> {
         let (backlogs, target) =
             (catalog.outboxes().target_backlogs(), &subscription_of(bucket)?.target);
         let backlog = backlogs.iter().find(|it| it.target == *target)?;
-        let seconds =
-            catalog.coordinator().context().clock.wall().0.saturating_sub(backlog.oldest.0) / 1_000;
-        let slow = (seconds >= LAG_SECONDS_MAX).then(|| "the backup is too slow".to_owned());
-        let problem = backlog
-            .error
-            .clone()
-            .or(slow)
-            .map(|it| format!("changes have been pending for {seconds} s: {it}"));
+        let seconds = seconds_since(catalog, backlog.oldest);
+        let problem = describe_lag(seconds, backlog.error.as_deref());
         (seconds >= LAG_SECONDS).then_some(Self { since: backlog.oldest.0 / 1_000, problem })
     }
 }
 
-fn describe_copy(catalog: &Catalog, plan: &BackupPlan, bucket: &BucketRecord) -> BackupBucket {
+/// Adds the exact copy of `bucket` to the report on its place in the archive.
+fn with_copy(
+    catalog: &Catalog,
+    (plan, bucket): (&BackupPlan, &BucketRecord),
+    archived: BackupBucket,
+) -> BackupBucket {
     let copy = plan.copy_of(bucket);
     let is_verified = copy.is_some_and(|it| it.stage == CopyStage::Verified);
     let gap = subscription_of(bucket).filter(|_| is_verified).and_then(|it| {
@@ -147,31 +160,42 @@ fn describe_copy(catalog: &Catalog, plan: &BackupPlan, bucket: &BucketRecord) ->
         .and_then(|it| it.problem.clone())
         .or(gap)
         .or_else(|| Lag::of(catalog, bucket).filter(|_| is_verified)?.problem);
+    let state = match problem {
+        Some(_) => BackupState::Failing,
+        None if is_verified => BackupState::Complete,
+        None => BackupState::Copying,
+    };
     BackupBucket {
-        bucket: bucket.name.to_string(),
         copy: copy.map(|it| it.bucket.clone()),
         is_exact: true,
-        pending: 0,
-        state: match problem {
-            Some(_) => BackupState::Failing,
-            None if is_verified => BackupState::Complete,
-            None => BackupState::Copying,
-        },
-        problem,
+        state: state.max(archived.state),
+        problem: problem.or(archived.problem),
         gaps: copy.map(|it| it.gaps.clone()).unwrap_or_default(),
+        ..archived
+    }
+}
+
+/// Returns the state of an archive that works, and whose oldest missing change may date from `since`.
+fn state_since(catalog: &Catalog, since: Option<UnixMillis>) -> BackupState {
+    match since.map(|it| seconds_since(catalog, it)) {
+        None => BackupState::Complete,
+        Some(..=FOLLOWING_SECONDS_MAX) => BackupState::Following,
+        Some(_) => BackupState::Copying,
     }
 }
 
 fn describe_archived(
-    plan: &BackupPlan,
+    catalog: &Catalog,
+    (plan, bucket): (&BackupPlan, &BucketRecord),
     (state, problem): (&ArchiveState, &Option<String>),
-    bucket: &BucketRecord,
 ) -> BackupBucket {
     let progress = state.bucket(bucket.id);
-    let (pending, problem) = (
-        progress.map_or(0, |it| it.queued),
-        problem.clone().or(progress.and_then(|it| it.problem.clone())),
-    );
+    let since = progress.and_then(|it| it.since);
+    // Changes are expected to wait while existing objects are being copied.
+    let is_filling = |it: &BucketProgress| it.is_scanning || it.since == Some(UnixMillis(0));
+    let lag = since.and_then(|it| describe_lag(seconds_since(catalog, it), None));
+    let lag = lag.filter(|_| !state.buckets.values().any(is_filling));
+    let problem = problem.clone().or(progress.and_then(|it| it.problem.clone())).or(lag);
     BackupBucket {
         bucket: bucket.name.to_string(),
         copy: plan.archive_target().s3.map(|it| it.bucket),
@@ -179,10 +203,9 @@ fn describe_archived(
         state: match problem {
             Some(_) => BackupState::Failing,
             None if progress.is_none_or(|it| it.is_scanning) => BackupState::Copying,
-            None if pending > 0 => BackupState::Following,
-            None => BackupState::Complete,
+            None => state_since(catalog, since),
         },
-        pending,
+        pending: progress.map_or(0, |it| it.queued),
         problem,
         gaps: Gaps::default(),
     }
@@ -193,16 +216,22 @@ fn describe_archived(
 pub fn backup_status(catalog: &Catalog) -> BackupStatus {
     let restores = restore_statuses(catalog.registry());
     let Some(plan) = catalog.registry().backup_plan() else {
-        return BackupStatus { restores, ..<_>::default() };
+        let state = ArchiveState::stored(catalog.registry()).unwrap_or_default();
+        let (id, lineage) = (state.id().to_owned(), state.lineage.clone());
+        let retention_days = state.retention_days;
+        return BackupStatus { id, lineage, retention_days, restores, ..<_>::default() };
     };
     let state = ArchiveState::of(catalog.registry(), &plan).unwrap_or_default();
     let is_waiting = !catalog.coordinator().supports(Feature::Archive);
     let problem = is_waiting.then(|| "the archive waits until the upgrade is finalized".to_owned());
     let problem = problem.or(state.problem.clone());
     let covered = catalog.registry().buckets().into_iter().filter(|it| plan.covers(it));
-    let describe = |bucket: &BucketRecord| match plan.copies_exactly(bucket) {
-        true => describe_copy(catalog, &plan, bucket),
-        false => describe_archived(&plan, (&state, &problem), bucket),
+    let describe = |bucket: &BucketRecord| {
+        let archived = describe_archived(catalog, (&plan, bucket), (&state, &problem));
+        match plan.copies_exactly(bucket) {
+            true => with_copy(catalog, (&plan, bucket), archived),
+            false => archived,
+        }
     };
     let saved_unix_ms = state.head.as_deref().and_then(CommitName::parse).map(|it| it.time.0);
     BackupStatus {
@@ -210,6 +239,7 @@ pub fn backup_status(catalog: &Catalog) -> BackupStatus {
         id: plan.id.clone(),
         created_unix_ms: plan.created.0,
         chosen: plan.chosen.clone(),
+        has_copies: plan.accepts_exact,
         buckets: covered.map(|it| describe(&it)).collect(),
         versioned: Vec::new(),
         settings_unix_ms: saved_unix_ms,
@@ -232,7 +262,8 @@ pub fn backup_status(catalog: &Catalog) -> BackupStatus {
 /// Works like [`backup_status`], and asks all members for the changes since the last round.
 #[boxed]
 pub async fn detailed_backup_status(replicator: &Replicator) -> BackupStatus {
-    let (catalog, mut marked) = (&replicator.catalog, BTreeMap::<_, BTreeSet<_>>::new());
+    let (catalog, mut marked) =
+        (&replicator.catalog, BTreeMap::<_, (BTreeSet<_>, Option<_>)>::new());
     // A round removes marks after it has stored its progress, so the marks are read first.
     let marks = match catalog
         .registry()
@@ -242,36 +273,36 @@ pub async fn detailed_backup_status(replicator: &Replicator) -> BackupStatus {
         Some(_) => Collection::of(catalog, |max| MarkRequest::ShowMarks { max }).await.ok(),
         None => None,
     };
-    let (mut status, mut is_unknown) =
-        (backup_status(catalog), marks.as_ref().is_none_or(|it| it.further().is_some()));
-    for (_, mark) in marks.iter().flat_map(Collection::marks) {
-        match mark {
-            Marked::Everything => is_unknown = true,
+    let (mut status, mut everything) = (backup_status(catalog), None);
+    for (since, mark) in marks.iter().flat_map(Collection::marks) {
+        let oldest = match mark {
+            Marked::Everything => &mut everything,
             Marked::Item(id, at) | Marked::Range(id, at) => {
-                marked.entry(id).or_default().insert(at);
+                let (positions, oldest) = marked.entry(id).or_default();
+                positions.insert(at);
+                oldest
             }
-        }
+        };
+        *oldest = Some(since.min(oldest.unwrap_or(since)));
     }
     for state in &mut status.buckets {
         let Some(bucket) = catalog.registry().bucket(&state.bucket) else { continue };
-        let is_certain = match subscription_of(&bucket).filter(|_| state.is_exact) {
-            Some(subscription) => {
-                let backlogs = catalog.outboxes().target_backlogs();
-                let is_drained =
-                    catalog.outboxes().is_drained(&bucket, subscription.id).await.unwrap_or(false);
-                let backlog =
-                    backlogs.iter().find(|it| it.target == subscription.target && !is_drained);
-                state.pending = backlog.map_or(0, |it| it.pending);
-                is_drained
-            }
-            None => {
-                state.pending += marked.get(&bucket.id).map_or(0, |it| it.len() as u64);
-                !is_unknown && marks.as_ref().is_some_and(|it| it.covers(catalog, &bucket))
-            }
-        };
-        if state.state == BackupState::Complete && (state.pending > 0 || !is_certain) {
-            state.state = BackupState::Following;
+        let (positions, oldest) = marked.remove(&bucket.id).unwrap_or_default();
+        let mut is_certain =
+            marks.as_ref().is_some_and(|it| it.further().is_none() && it.covers(catalog, &bucket));
+        state.pending += positions.len() as u64;
+        if let Some(subscription) = subscription_of(&bucket).filter(|_| state.is_exact) {
+            let backlogs = catalog.outboxes().target_backlogs();
+            let is_drained =
+                catalog.outboxes().is_drained(&bucket, subscription.id).await.unwrap_or(false);
+            let backlog =
+                backlogs.iter().find(|it| it.target == subscription.target && !is_drained);
+            state.pending = state.pending.max(backlog.map_or(0, |it| it.pending));
+            is_certain &= is_drained;
         }
+        let known = state_since(catalog, oldest.into_iter().chain(everything).min());
+        let least = if is_certain { BackupState::Complete } else { BackupState::Following };
+        state.state = state.state.max(known).max(least);
     }
     let versioned = catalog.registry().buckets().into_iter().filter(|it| it.is_versioned());
     BackupStatus { versioned: versioned.map(|it| it.name.to_string()).collect(), ..status }

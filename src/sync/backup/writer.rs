@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use quorate_base::env::{UnixMillis, deadline_in, log};
-use quorate_catalog::{Catalog, MarkRequest, Marked, import_of};
+use quorate_catalog::{Catalog, MarkRequest, import_of};
 use quorate_macros::boxed;
 use quorate_registry::backup::BackupPlan;
 
@@ -41,6 +41,8 @@ pub(super) struct Occasion<'a> {
     pub(super) retries: bool,
     /// Whether the files are checked, and the expired ones deleted.
     pub(super) cleans: bool,
+    /// Whether an interrupted round may have left a commit that readers take for the last one.
+    pub(super) is_resumed: bool,
 }
 
 /// The work that a round has left.
@@ -77,14 +79,9 @@ pub(super) async fn load_head(
 
 /// Adds the buckets that the archive must hold, and drops the others.
 fn follow_buckets(round: &mut Round<'_>, plan: &BackupPlan) {
-    let (commit, mut wanted) = (&mut round.commit, BTreeMap::new());
-    for bucket in round.catalog.registry().buckets().into_iter().filter(|it| plan.covers(it)) {
-        // A bucket that becomes versioned stays until its exact copy is complete.
-        let is_copied = plan.copies_exactly(&bucket)
-            && (commit.buckets.iter().all(|it| it.id != bucket.id)
-                || plan.copy_of(&bucket).is_some_and(|it| it.is_complete));
-        wanted.extend((!is_copied).then(|| (bucket.id, bucket.name.to_string())));
-    }
+    let (commit, buckets) = (&mut round.commit, round.catalog.registry().buckets());
+    let covered = buckets.iter().filter(|it| plan.covers(it));
+    let mut wanted = BTreeMap::from_iter(covered.map(|it| (it.id, it.name.to_string())));
     commit.buckets.retain(|it| wanted.remove(&it.id).is_some());
     for (id, name) in wanted {
         let (items, bytes, has_gaps, problem, saved_until, parent_until) = <_>::default();
@@ -112,11 +109,13 @@ fn follow_buckets(round: &mut Round<'_>, plan: &BackupPlan) {
 /// Gives each bucket its problem and its times, and returns what the commit lacks of each.
 fn assess(round: &mut Round<'_>, marks: Option<&Collection>) -> Vec<(String, BucketProgress)> {
     let (catalog, mut progress) = (round.catalog, Vec::new());
+    let now = catalog.coordinator().context().clock.wall();
     for bucket in &mut round.commit.buckets {
         let record = catalog.registry().bucket_by_id(bucket.id);
         let queued = || {
             let from = round.queue.range(crate::archive::item_key(bucket.slot, &[])..);
-            from.take_while(|it| it.0.starts_with(&bucket.slot.to_be_bytes())).map(|it| it.1)
+            let own = from.take_while(|it| it.0.starts_with(&bucket.slot.to_be_bytes()));
+            own.map(|it| it.1).filter(|it| it.is_change() || it.error.is_some())
         };
         let is_imported = record.as_ref().is_some_and(|it| import_of(it).is_some());
         let imported = is_imported
@@ -126,19 +125,25 @@ fn assess(round: &mut Round<'_>, marks: Option<&Collection>) -> Vec<(String, Buc
             queued().find_map(|it| it.error.clone()).or(round.stalled.get(&bucket.slot).cloned());
         let is_whole = bucket.scan.is_none() && !bucket.has_gaps && !is_imported;
         let is_covered = marks.zip(record).map(|(marks, record)| marks.covers(catalog, &record));
-        let unseen = (is_covered == Some(false))
-            .then(|| "a node that may have its only copy of a change does not respond".to_owned());
+        let unseen = (is_covered == Some(false)).then(|| {
+            "a change may be only on a node that is down, or that has yet to hand it over"
+                .to_owned()
+        });
         let marks = marks.filter(|_| is_whole && is_covered == Some(true));
         let seen = marks.map(|it| it.further().unwrap_or(it.time).min(it.time)).unwrap_or_default();
-        let (until, count) =
-            (queued().map(|it| it.since).fold(seen, Ord::min), queued().count() as u64);
+        let (since, count) = (queued().map(|it| it.since).min(), queued().count() as u64);
+        let until = since.map_or(seen, |it| it.min(seen));
         bucket.problem = problem.or(gaps).or(imported).or(unseen);
         bucket.parent_until =
             round.first_changes.get(&bucket.slot).map_or(until, |it| until.min(*it));
-        bucket.saved_until = until.max(bucket.saved_until);
+        // A clock that was ahead has proved nothing.
+        bucket.saved_until =
+            Some(bucket.saved_until).filter(|it| *it <= now).unwrap_or(until).max(until);
         let (is_scanning, problem) = (bucket.scan.is_some(), bucket.problem.clone());
-        progress
-            .push((bucket.id.to_string(), BucketProgress { is_scanning, queued: count, problem }));
+        progress.push((
+            bucket.id.to_string(),
+            BucketProgress { is_scanning, queued: count, since, problem },
+        ));
     }
     progress
 }
@@ -159,25 +164,20 @@ impl Occasion<'_> {
         &self.replicator.catalog
     }
 
-    /// Queues the marked items. Returns the marks, and whether one belongs to an exact copy.
-    async fn collect(
-        &self,
-        round: &mut Round<'_>,
-    ) -> Result<(Option<Collection>, bool), ArchiveError> {
-        if round.queue.values().filter(|it| it.error.is_none()).count() >= QUEUE_MAX {
-            return Ok((None, false));
+    /// Queues the marked items, unless too many wait. Returns the marks.
+    async fn collect(&self, round: &mut Round<'_>) -> Result<Option<Collection>, ArchiveError> {
+        if round.queue.values().filter(|it| it.error.is_none() && !it.is_forced).count()
+            >= QUEUE_MAX
+        {
+            return Ok(None);
         }
         let marks = Collection::of(self.catalog(), |max| MarkRequest::CollectMarks { max }).await?;
         let slots: BTreeMap<_, _> =
             round.commit.buckets.iter().map(|it| (it.id, it.slot)).collect();
-        let copied = Vec::from_iter(self.plan.copies.values().map(|it| it.source));
-        let mut has_copied = false;
         for mark in Vec::from_iter(marks.marks()) {
-            has_copied =
-                has_copied || matches!(&mark.1, Marked::Item(id, _) if copied.contains(id));
             round.add_mark(&slots, mark).await;
         }
-        Ok((Some(marks), has_copied))
+        Ok(Some(marks))
     }
 
     /// Replaces the runs by one that comes from the index, if the provider has lost some of them.
@@ -248,7 +248,7 @@ impl Occasion<'_> {
             self.catalog().coordinator().context().clock.wall(),
             Draft::of(self.replicator, self.plan),
         );
-        commit.parent_settings_until = now;
+        commit.parent_settings_until = self.settings_since.unwrap_or(now);
         if commit.manifest.is_none() || draft.digest != self.state.settings.0 {
             let since = self.catalog().registry().first_exported_change(self.state.settings.1);
             commit.parent_settings_until = self.settings_since.or(since).unwrap_or(now);
@@ -268,6 +268,7 @@ impl Occasion<'_> {
         next: &mut ArchiveState,
     ) -> Result<bool, ArchiveError> {
         follow_buckets(round, self.plan);
+        next.retention_days = self.plan.retention_days;
         if self.retries {
             round.queue.values_mut().for_each(|it| it.error = None);
             for bucket in
@@ -287,7 +288,7 @@ impl Occasion<'_> {
     }
 
     fn round(&self, head: &Commit, packer: Packer) -> Round<'_> {
-        let (changes, first_changes, stalled) = <_>::default();
+        let (changes, first_changes, has_missed, stalled) = <_>::default();
         Round {
             catalog: self.catalog(),
             key: &self.provider.key,
@@ -297,6 +298,7 @@ impl Occasion<'_> {
             queue: head.queue.iter().cloned().collect(),
             changes,
             first_changes,
+            has_missed,
             stalled,
         }
     }
@@ -317,24 +319,23 @@ impl Occasion<'_> {
         let packer = || Packer::new(self.provider, context, &throttle, sequence);
         let mut round = self.round(head, packer());
         let has_lost_runs = Box::pin(self.prepare(&mut round, &mut next)).await?;
-        let (marks, has_copied) = Box::pin(self.collect(&mut round)).await?;
+        let marks = Box::pin(self.collect(&mut round)).await?;
         round.deadline = deadline_in(&*context.clock, ROUND_TIME);
         round.run().await?;
         next.buckets = assess(&mut round, marks.as_ref()).into_iter().collect();
-        let is_scanning =
-            |it: &ArchivedBucket| it.scan.is_some() && !round.stalled.contains_key(&it.slot);
-        let is_behind = marks.as_ref().is_none_or(|it| it.further().is_some())
-            || round.queue.values().any(|it| it.error.is_none())
-            || round.commit.buckets.iter().any(is_scanning);
+        let lacks_changes =
+            marks.as_ref().is_none_or(|it| it.further().is_some()) || round.lacks_changes();
+        let is_behind = lacks_changes || round.queue.values().any(|it| it.error.is_none());
         let has_failures = round.has_failures();
-        let Round { mut commit, packer: mut bodies, queue, changes, .. } = round;
+        let Round { mut commit, packer: mut bodies, queue, changes, has_missed, .. } = round;
         commit.queue = queue.into_iter().collect();
         let is_requested = next.saves != self.plan.saves;
-        next.saves = if is_behind { next.saves } else { self.plan.saves };
+        next.saves = if lacks_changes { next.saves } else { self.plan.saves };
         let has_committed = !changes.is_empty()
             || undated(&commit) != undated(head)
             || is_requested
-            || has_copied
+            || has_missed
+            || self.is_resumed
             || has_lost_runs
             || self.settings_since.is_some();
         if has_committed {

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use quorate_macros::boxed;
 use quorate_registry::backup::{
-    denials_of_bucket, pause_expiry, rename_bucket, withhold_later_revocations,
+    Withheld, denials_of_bucket, pause_expiry, rename_bucket, withhold_later_revocations,
 };
 use quorate_registry::identities::Secret;
 use quorate_registry::settings::SettingsChange;
@@ -46,8 +46,10 @@ pub struct RestoreBackupRequest {
     pub passphrase: String,
     /// The path of the commit to restore.
     pub commit: String,
-    /// The path of a later commit, whose revocations of keys apply; `null` for none.
+    /// The path of a later commit, whose revocations apply; `null` for none.
     pub later_commit: Option<String>,
+    /// Whether to bring back the access that was revoked later.
+    pub undo_revocations: bool,
     /// The buckets to fill.
     pub buckets: Vec<RestoredBucket>,
     /// The buckets that the caller fills from exact copies. They only get their settings.
@@ -76,8 +78,8 @@ fn refusal(reason: impl std::fmt::Display) -> ArchiveError {
 pub struct PreparedRestore {
     /// The entries that the caller imports between [`PreparedRestore::announce`] and [`PreparedRestore::begin`].
     pub entries: Vec<Entry>,
-    /// The keys that stay unusable, with their remedies.
-    pub withheld: Vec<String>,
+    /// The access that stays revoked.
+    pub withheld: Withheld,
     /// The reason that later revocations are unknown.
     pub doubt: Option<String>,
     jobs: Vec<Job>,
@@ -203,28 +205,40 @@ impl RestoreBackupRequest {
         }
     }
 
-    /// Disables the keys that the later commit has revoked.
+    /// Takes the access from `source` that the later commit, or this cluster, has revoked. Returns that access,
+    /// and the reason that it may be incomplete.
     #[boxed]
     async fn withhold(
         &self,
         replicator: &Replicator,
-        prepared: &mut PreparedRestore,
-    ) -> Result<(), ArchiveError> {
-        let Some(later) = &self.later_commit else { return Ok(()) };
+        source: &mut Source,
+    ) -> Result<(Withheld, Option<String>), ArchiveError> {
+        let (registry, mut withheld) = (replicator.catalog.registry(), Withheld::default());
+        if self.undo_revocations || self.resume_lifecycle || self.mode != RestoreMode::New {
+            return Ok((withheld, None));
+        }
         let entropy = &*replicator.catalog.coordinator().context().entropy;
-        // An attacker may have written that commit, and must not be able to prevent the restore.
-        match self.open(replicator, later).await {
-            Ok(it) => {
-                prepared.withheld =
-                    withhold_later_revocations(&mut prepared.entries, &it.entries, entropy)
-            }
-            Err(error) if error.is_transient() => return Err(error),
-            Err(error) => {
-                prepared.doubt =
-                    Some(format!("keys that were revoked later may work again: {error}"))
+        let is_wanted = |entry: &mut Entry| {
+            let mut names = self.buckets.iter().chain(&self.copies);
+            self.with_settings
+                || matches!(entry, Entry::Bucket(it) if names.any(|own| own.from == it.name.as_str()))
+        };
+        let (mut wanted, mut doubt) =
+            (Vec::from_iter(source.entries.extract_if(.., is_wanted)), None);
+        if let Some(later) = &self.later_commit {
+            // An attacker may have written that commit, and must not be able to prevent the restore.
+            match self.open(replicator, later).await {
+                Ok(it) => withheld = withhold_later_revocations(&mut wanted, &it.entries, entropy),
+                Err(error) if error.is_transient() => return Err(error),
+                Err(error) => {
+                    doubt = Some(format!("access that was revoked later may return: {error}"))
+                }
             }
         }
-        Ok(())
+        withheld.narrowed.extend(registry.withhold_local_revocations(&mut wanted));
+        withheld.narrowed.dedup();
+        source.entries.extend(wanted);
+        Ok((withheld, doubt))
     }
 
     /// Reads the archive as the jobs will, and checks the request. `owner` is the account that it names.
@@ -239,17 +253,10 @@ impl RestoreBackupRequest {
     ) -> Result<PreparedRestore, ArchiveError> {
         let (registry, context) =
             (replicator.catalog.registry(), replicator.catalog.coordinator().context());
-        let source = self.open(replicator, &self.commit).await?;
-        let mut prepared = PreparedRestore {
-            entries: Vec::new(),
-            withheld: Vec::new(),
-            doubt: None,
-            jobs: Vec::new(),
-        };
-        if self.with_settings {
-            prepared.entries.clone_from(&source.entries);
-            self.withhold(replicator, &mut prepared).await?;
-        }
+        let mut source = self.open(replicator, &self.commit).await?;
+        let (withheld, doubt) = self.withhold(replicator, &mut source).await?;
+        let entries = if self.with_settings { source.entries.clone() } else { Vec::new() };
+        let mut prepared = PreparedRestore { entries, withheld, doubt, jobs: Vec::new() };
         for bucket in self.copies.iter().filter(|it| registry.bucket(&it.into).is_none()) {
             let mut entry = self.settings_of(registry, &source, bucket)?;
             entry.owner = owner.clone().unwrap_or(entry.owner);

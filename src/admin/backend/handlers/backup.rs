@@ -110,7 +110,12 @@ async fn restore(
         prepared.resume_lifecycle(registry).await.map_err(archive_error)?;
     }
     Ok(StartedRestore {
-        settings: RestoreReport { dry_run, entries: plan.entries, withheld },
+        settings: RestoreReport {
+            dry_run,
+            entries: plan.entries,
+            withheld: withheld.revoked,
+            narrowed: withheld.narrowed,
+        },
         doubt,
     })
 }

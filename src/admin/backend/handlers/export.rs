@@ -1,6 +1,6 @@
 //! The handlers for the export and import of buckets, settings, identities and keys.
 
-use quorate_registry::backup::withhold_later_revocations;
+use quorate_registry::backup::{Withheld, withhold_later_revocations};
 use quorate_registry::{ExportError, ExportFile};
 
 use super::sites::registry_error;
@@ -42,7 +42,7 @@ async fn import(Call { control, input, .. }: Call<0, RestoreRequest>) -> ApiResu
     }
     let other_secret = passphrase.as_deref().and_then(cipher_of_secret);
     let entries = registry.open_export(&file, passphrase.as_deref(), other_secret.as_ref()).await;
-    let (mut entries, mut withheld) = (entries.map_err(export_error)?, Vec::new());
+    let (mut entries, mut withheld) = (entries.map_err(export_error)?, Withheld::default());
     if let Some(later) = later {
         let later =
             registry.open_export(&later, passphrase.as_deref(), other_secret.as_ref()).await;
@@ -69,5 +69,6 @@ async fn import(Call { control, input, .. }: Call<0, RestoreRequest>) -> ApiResu
     if !dry_run {
         registry.restore(&plan).await.map_err(|error| registry_error(&error))?;
     }
-    Ok(RestoreReport { dry_run, entries: plan.entries, withheld })
+    let Withheld { revoked: withheld, narrowed } = withheld;
+    Ok(RestoreReport { dry_run, entries: plan.entries, withheld, narrowed })
 }

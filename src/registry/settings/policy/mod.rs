@@ -21,6 +21,7 @@ mod minio_actions;
 mod minio_policy;
 mod minio_statement;
 mod minio_storage;
+mod narrowing;
 mod pattern;
 mod principal;
 mod renaming;
@@ -37,6 +38,7 @@ use statement::{Effect, PolicyKind, Statement};
 pub(crate) use beneficiaries::{Beneficiary, Edit, NameHolder, edit_beneficiaries};
 pub(crate) use condition_key::GROUPS_KEY;
 pub(crate) use minio_actions::minio_action;
+pub(crate) use narrowing::Statements;
 
 pub use condition_key::{ConditionContext, ConditionKey, LOCATION_KEY, TLS_VERSION_KEY};
 pub use denial::EntryDenial;

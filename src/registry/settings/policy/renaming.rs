@@ -38,7 +38,7 @@ fn remainders<'a>(pattern: &'a str, bucket: &str) -> Option<Vec<&'a str>> {
 }
 
 /// Returns the elements of a list, or a single value.
-fn elements(value: &Value) -> &[Value] {
+pub(super) fn elements(value: &Value) -> &[Value] {
     value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)
 }
 

@@ -1,0 +1,208 @@
+//! The rights that a later form of an account has taken from its users, groups, roles and providers.
+//!
+//! A right is removed where that lifts no `Deny`. An identity that still has more than its later form is disabled.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::settings::policy::{IdentityPolicy, Statements};
+
+use super::account::{Account, Identity, IdentityKind, PolicyId};
+
+impl Account {
+    /// Returns the policies of an identity and of its groups, whether or not those are disabled.
+    fn policies_of(&self, identity: &Identity) -> Vec<IdentityPolicy> {
+        let mut policies = Vec::new();
+        for holder in self.groups_of(identity).map(|it| &**it).chain([identity]) {
+            policies.extend(holder.inline.values().map(|it| it.document.clone()));
+            policies.extend(self.attached_to(holder).map(|it| it.document()));
+        }
+        policies
+    }
+
+    /// Narrows the managed policies, which people from identity providers get by name.
+    fn withhold_policies(&mut self, later: &Self) -> Vec<String> {
+        let newer = BTreeMap::from_iter(later.custom_policies().map(|it| (&it.id, it.document())));
+        let (mut subjects, mut removed) = (Vec::new(), Vec::new());
+        self.policies.retain(|_, policy| {
+            let own = policy.document();
+            let left = own.narrowed(newer.get(&policy.id));
+            if left.as_ref() != Some(&own) {
+                subjects.push(format!("the policy {}", policy.name));
+            }
+            let Some(left) = left else {
+                removed.push(policy.reference());
+                return false;
+            };
+            let policy = Arc::make_mut(policy);
+            let number = policy.default_version;
+            policy
+                .versions
+                .iter_mut()
+                .filter(|it| it.number == number)
+                .for_each(|it| it.document = left.clone());
+            true
+        });
+        let holders = [&mut self.users, &mut self.groups, &mut self.roles];
+        for holder in holders.into_iter().flat_map(BTreeMap::values_mut) {
+            Arc::make_mut(holder).attached.retain(|it| !removed.contains(it));
+        }
+        subjects
+    }
+
+    /// Returns `own` without the rights that `newer`, its form in `later`, lacks.
+    fn left_of(&self, own: &Identity, (later, newer): (&Self, Option<&Identity>)) -> Identity {
+        let allowed = newer.map(|it| later.policies_of(it)).unwrap_or_default();
+        let allowed = Statements::of(allowed.iter().map(IdentityPolicy::text));
+        let stays = |it: &IdentityPolicy| {
+            it.may_deny() || !Statements::of([it.text()]).allow_more_than(&allowed)
+        };
+        let is_kept = |id: &PolicyId| self.policy(id).ok().is_none_or(|it| stays(&it.document()));
+        let mut left = own.clone();
+        left.inline.retain(|_, it| stays(&it.document));
+        left.attached.retain(is_kept);
+        // A bucket policy can name a group, so even one without policies gives rights.
+        left.groups.retain(|name| {
+            let Some(group) = self.groups.get(name) else { return true };
+            newer.is_some_and(|it| later.groups_of(it).any(|it| it.id == group.id))
+                || group.is_disabled
+                || self.policies_of(group).iter().any(IdentityPolicy::may_deny)
+        });
+        let trust = |it: &Identity| Statements::of(it.role.as_ref().map(|it| it.trust.text()));
+        let remaining = self.policies_of(&left);
+        let has_more = Statements::of(remaining.iter().map(IdentityPolicy::text))
+            .are_narrowed_by(&allowed)
+            || newer.is_some_and(|it| trust(own).are_narrowed_by(&trust(it)));
+        // The members of a group are judged one by one.
+        if has_more && own.kind != IdentityKind::Group {
+            (left.is_disabled, left.sessions_from) = (true, self.revision);
+        }
+        left
+    }
+
+    fn withhold_providers(&mut self, later: &Self) -> Vec<String> {
+        let mut subjects = Vec::new();
+        self.providers.retain(|name, provider| {
+            let (newer, count) = (later.providers.get(name), provider.client_ids.len());
+            provider.client_ids.retain(|id| newer.is_some_and(|it| it.client_ids.contains(id)));
+            if newer.is_none() || provider.client_ids.len() < count {
+                subjects.push(format!("the OIDC provider {name}"));
+            }
+            newer.is_some()
+        });
+        subjects
+    }
+
+    /// Takes away what `later` has taken away, and describes each change. Disabled identities stay as they are.
+    pub(super) fn withhold_rights(&mut self, later: &Self) -> Vec<String> {
+        let (number, mut subjects) = (self.number(), self.withhold_policies(later));
+        subjects.extend(self.withhold_providers(later));
+        let mut notes = Vec::from_iter(
+            subjects
+                .iter()
+                .map(|it| format!("{it} of account {number} was restricted or deleted later")),
+        );
+        for kind in [IdentityKind::Group, IdentityKind::User, IdentityKind::Role] {
+            let newer = BTreeMap::from_iter(later.identities(kind).map(|it| (&it.id, &**it)));
+            let mut table = self.table(kind).clone();
+            for own in table.values_mut().filter(|it| !it.is_disabled) {
+                let left = self.left_of(own, (later, newer.get(&own.id).copied()));
+                if left == **own {
+                    continue;
+                }
+                let (noun, name) = (kind.noun(), &own.name);
+                let effect = if left.is_disabled { ", so it is disabled" } else { "" };
+                notes.push(format!(
+                    "the {noun} {name} of account {number} lost rights later{effect}"
+                ));
+                *own = Arc::new(left);
+            }
+            *self.table_mut(kind) = table;
+        }
+        notes
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use quorate_base::env::{OsEntropy, UnixMillis};
+
+    use super::{Account, IdentityKind, IdentityPolicy, PolicyId};
+    use crate::identities::{AccountEdit, RoleSettings};
+    use crate::settings::policy::TrustPolicy;
+
+    const USER: IdentityKind = IdentityKind::User;
+
+    fn policy(effect: &str, actions: &[&str]) -> IdentityPolicy {
+        let statement = json!({"Effect": effect, "Action": actions, "Resource": "*"});
+        IdentityPolicy::parse(
+            &json!({"Version": "2012-10-17", "Statement": [statement]}).to_string(),
+        )
+        .unwrap()
+    }
+
+    fn trusting(principal: &str) -> RoleSettings {
+        let statement =
+            json!({"Effect": "Allow", "Action": "sts:AssumeRole", "Principal": {"AWS": principal}});
+        let text = json!({"Version": "2012-10-17", "Statement": [statement]}).to_string();
+        RoleSettings {
+            trust: TrustPolicy::parse(&text).unwrap(),
+            description: String::new(),
+            max_session_seconds: 3_600,
+        }
+    }
+
+    /// Returns the actions that the policies of a user mention, or `None` if the user is disabled.
+    fn actions(account: &Account, user: &str) -> Option<Vec<&'static str>> {
+        let user = account.identity(USER, user).unwrap();
+        let text =
+            String::from_iter(account.effective_policies(user).iter().map(IdentityPolicy::text));
+        (!user.is_disabled)
+            .then(|| ["Get", "Put"].into_iter().filter(|it| text.contains(it)).collect())
+    }
+
+    #[test]
+    fn rights_that_were_taken_away_later_do_not_return() {
+        let (entropy, both) = (OsEntropy::new(), ["s3:GetObject", "s3:PutObject"]);
+        let mut edit = AccountEdit::trial(UnixMillis(1), &entropy);
+        let [edited, kept] = ["edited", "kept"].map(|name| {
+            edit.create_policy(name, "/", "", policy("Allow", &both)).unwrap();
+            PolicyId::Custom(name.to_owned())
+        });
+        edit.create_group("staff", "/").unwrap();
+        edit.attach_policy(IdentityKind::Group, "staff", &kept).unwrap();
+        let users = ["denied", "detached", "promoted", "reader", "removed"];
+        for (user, id) in
+            users.into_iter().zip([Some(&kept), Some(&kept), None, Some(&edited), None])
+        {
+            edit.create_user(user, "/").unwrap();
+            id.into_iter().for_each(|it| edit.attach_policy(USER, user, it).unwrap());
+        }
+        edit.add_member("staff", "removed").unwrap();
+        edit.put_inline_policy(USER, "promoted", "own", policy("Allow", &both[..1])).unwrap();
+        edit.create_role("open", "/", trusting("*")).unwrap();
+        edit.create_provider("https://id.example.com", vec!["app".to_owned()], Vec::new()).unwrap();
+        let mut account = edit.account.clone();
+        assert_eq!(account.withhold_rights(&edit.account), [""; 0]);
+        edit.put_inline_policy(USER, "denied", "own", policy("Deny", &both[..1])).unwrap();
+        edit.detach_policy(USER, "detached", &kept).unwrap();
+        edit.delete_inline_policy(USER, "promoted", "own").unwrap();
+        edit.attach_policy(USER, "promoted", &kept).unwrap();
+        edit.put_policy("edited", policy("Allow", &both[..1])).unwrap();
+        edit.remove_member("staff", "removed").unwrap();
+        edit.set_role_settings("open", trusting("arn:aws:iam::123456789012:root")).unwrap();
+        edit.delete_provider("id.example.com").unwrap();
+
+        let notes = account.withhold_rights(&edit.account);
+
+        let (nothing, reads) = (Some(Vec::new()), Some(vec!["Get"]));
+        assert_eq!(
+            users.map(|it| actions(&account, it)),
+            [None, nothing.clone(), reads.clone(), reads, nothing]
+        );
+        assert!(account.identity(IdentityKind::Role, "open").unwrap().is_disabled);
+        assert_eq!((account.providers().count(), notes.len()), (0, 6), "{notes:?}");
+    }
+}
