@@ -13,6 +13,7 @@ mod drives;
 mod inventory;
 mod minio_config;
 mod minio_rules;
+mod namesakes;
 mod salvaged;
 mod second_copy;
 mod server_settings;

@@ -2,62 +2,86 @@
 //! only the changed ones, and the root user's service accounts that MinIO has disabled.
 
 use std::mem::discriminant;
+use std::sync::Arc;
 
 use quorate_admin::admin_api::{IamPlan, ImportedKind};
+use quorate_base::types::SortedSet;
 use quorate_catalog::MIGRATION_TARGET;
 use quorate_macros::boxed;
 use quorate_registry::identities::{Account, IdentityKind};
 use quorate_registry::settings::SettingsChange;
-use quorate_registry::{BucketRecord, RegistryError};
+use quorate_registry::{BucketRecord, Registry, RegistryError};
 use quorate_sync::bucket_import::ImportError;
-use quorate_sync::bucket_import::migration::{LossKind, Migration, Stage};
+use quorate_sync::bucket_import::migration::{LossKind, Migration, Stage, UNRECORDED};
 
 use super::bucket_plan::BucketPlan;
 use super::changed_settings::{
-    BUCKET_SUBJECT, CONFIG_SUBJECT, begin_copy, changed, identity_of, note_namesakes, subject_of,
+    BUCKET_SUBJECT, CONFIG_SUBJECT, Fingerprints, begin_copy, changed, identity_of, note_namesakes,
     was_copied,
 };
 use super::inventory::Inventory;
+use super::namesakes::{
+    Name, conflicts_of, copies_in, is_builtin, skip_conflicts, subjects_in, uncopied,
+};
 use super::start::{Migrator, identity_error, owner_of};
 
 /// Limits `plan` to those of `subjects` that can be stored without touching the own identities of `account`.
-/// Returns the earlier copies among `subjects`, which must first lose their rights.
+/// Returns the earlier copies that must first lose their rights.
 fn narrow(
     plan: &mut IamPlan,
     migration: &Migration,
     account: &Account,
     subjects: &[String],
-) -> Vec<(ImportedKind, String)> {
-    let mut copies = Vec::new();
-    for (subject, _) in migration.fingerprints.iter() {
-        let Some((kind, name)) = identity_of(subject) else { continue };
-        // The secret identifies a user from an interrupted copy, whose rights the source may have revoked since.
-        if was_copied(migration, subject)
-            || kind == ImportedKind::User && plan.has_copy_of_user(account, &name)
-        {
-            copies.push((kind, name));
-        }
-    }
-    let selected = Vec::from_iter(subjects.iter().filter_map(|it| identity_of(it)));
-    let (outdated, new): (Vec<_>, Vec<_>) =
+) -> Vec<Name> {
+    let copies = copies_in(account, migration, &plan.request);
+    let mut selected = Vec::from_iter(subjects.iter().filter_map(|it| identity_of(it)));
+    let (mut outdated, new): (Vec<_>, Vec<_>) =
         selected.iter().cloned().partition(|it| copies.contains(it));
     plan.report_orphans(&new, account);
+    let conflicts = conflicts_of(&mut plan.request, account, &copies);
+    // A change cannot reach a namesake, so the copies that depend on it would keep revoked rights.
+    let known = plan.skipped.len();
+    skip_conflicts(plan, &new.into_iter().filter(|it| conflicts.contains(it)).collect());
+    let dependents = plan.skipped.iter().skip(known).map(|it| (it.kind, it.name.clone()));
+    outdated.extend(dependents.filter(|it| copies.contains(it) && !selected.contains(it)));
     // This precedes the selection, because a changed identity may depend on an unchanged namesake.
-    plan.skip_namesakes(account, &copies);
+    skip_conflicts(plan, &conflicts);
+    // The holders would otherwise get the built-in policy in place of the source's.
+    let missing = plan.request.policies.iter().filter(|it| is_builtin(account, &it.name));
+    selected.extend(missing.map(|it| (ImportedKind::Policy, it.name.clone())));
     plan.select(&selected, account);
     outdated
 }
 
-/// Returns those of `subjects` that have no `outdated` copy, and get no copy from `plan`.
-fn uncopied(
+/// Returns the identities of `now` that a record of version 0.4.0 lacks, and that have no copy in `account`.
+fn unrecorded_namesakes(
     plan: &IamPlan,
+    migration: &Migration,
     account: &Account,
-    subjects: &[String],
-    outdated: &[(ImportedKind, String)],
-) -> Vec<(ImportedKind, String)> {
-    let mut left_out = plan.left_out(account);
-    left_out.retain(|it| subjects.contains(&subject_of(it.0, &it.1)) && !outdated.contains(it));
-    left_out
+    now: &Fingerprints,
+) -> Vec<Name> {
+    let new = now.keys().filter(|it| !migration.fingerprints.contains_key(it.as_str()));
+    uncopied(new, &copies_in(account, migration, &plan.request), &SortedSet::new())
+}
+
+/// Records which of `subjects` get a copy from `plan`, before it is stored.
+fn note_plan(migration: &mut Migration, plan: &IamPlan, subjects: &[String], outdated: &[Name]) {
+    let (stored, copies): (_, SortedSet<Name>) =
+        (subjects_in(&plan.request), outdated.iter().cloned().collect());
+    note_namesakes(migration, &uncopied(subjects.iter(), &copies, &stored));
+    begin_copy(
+        migration,
+        &Vec::from_iter(subjects.iter().filter(|it| stored.contains(it.as_str()))),
+    );
+    migration.namesakes.retain(|it| !stored.contains(it));
+    // The operator may have resolved a conflict that a comparison has listed.
+    for subject in subjects {
+        let Some((kind, name)) = identity_of(subject) else { continue };
+        if plan.skipped.iter().all(|it| it.kind != kind || it.name != name) {
+            let label = format!("{subject}: ");
+            migration.not_kept.retain(|loss| !loss.starts_with(&label));
+        }
+    }
 }
 
 impl Migrator<'_> {
@@ -73,6 +97,7 @@ impl Migrator<'_> {
         let registry = self.registry();
         let known: Vec<_> = subjects.iter().filter(|it| was_copied(migration, it)).collect();
         self.importer.edit_migration(Stage::Running, &|it| begin_copy(it, &known)).await?;
+        self.note_unrecorded(migration, inventory).await?;
         for name in &migration.buckets {
             let is_changed = subjects.contains(&format!("{BUCKET_SUBJECT} '{name}'"));
             let plan = inventory.buckets.iter_mut().find(|it| it.name.as_str() == name);
@@ -111,12 +136,34 @@ impl Migrator<'_> {
         }
     }
 
+    fn owner_account(&self) -> Result<Arc<Account>, ImportError> {
+        let credential = owner_of(self.registry(), None)?;
+        self.registry().account(&credential.owner).map_err(identity_error)
+    }
+
+    /// Records the namesakes of a takeover that version 0.4.0 began, before their digests would make them
+    /// copies.
+    async fn note_unrecorded(
+        &self,
+        migration: &Migration,
+        inventory: &Inventory,
+    ) -> Result<(), ImportError> {
+        let is_unrecorded = migration.fingerprints.contains_key(UNRECORDED);
+        let Some(plan) = inventory.identities.as_ref().filter(|_| is_unrecorded) else {
+            return Ok(());
+        };
+        // An unreadable account proves no copy, and must not block the acceptance.
+        let empty = Arc::new(Account::new(Registry::root_account()));
+        let account = self.owner_account().unwrap_or(empty);
+        let found = unrecorded_namesakes(plan, migration, &account, &inventory.fingerprints);
+        self.importer.edit_migration(Stage::Running, &|it| note_namesakes(it, &found)).await
+    }
+
     /// Lets the operator see the losses before accepting them. A failure must not keep the comparison from
     /// recording the changes, and recurs in the acceptance.
     fn list_conflicts(&self, migration: &Migration, plan: &mut IamPlan, pending: &[String]) {
         if pending.iter().any(|it| identity_of(it).is_some())
-            && let Ok(credential) = owner_of(self.registry(), None)
-            && let Ok(account) = self.registry().account(&credential.owner)
+            && let Ok(account) = self.owner_account()
         {
             narrow(plan, migration, &account, pending);
         }
@@ -128,11 +175,11 @@ impl Migrator<'_> {
         plan: &mut IamPlan,
         subjects: &[String],
     ) -> Result<(), ImportError> {
-        let owner = &owner_of(self.registry(), None)?.owner;
-        let account = self.registry().account(owner).map_err(identity_error)?;
+        let account = self.owner_account()?;
         let mut outdated = narrow(plan, migration, &account, subjects);
-        self.check_identities(plan, owner, &outdated).await?;
-        let namesakes = uncopied(plan, &account, subjects, &outdated);
+        self.check_identities(plan, account.owner(), &outdated).await?;
+        let record = |it: &mut Migration| note_plan(it, plan, subjects, &outdated);
+        self.importer.edit_migration(Stage::Running, &record).await?;
         // The holders of a policy that can no longer be kept must not get a built-in one in its place.
         let mut lost = plan.skipped.clone();
         lost.retain(|it| {
@@ -145,20 +192,12 @@ impl Migrator<'_> {
                 IdentityKind::Role => None,
             }));
         }
-        let is_stored = |(kind, name): (ImportedKind, String)| {
-            plan.skipped.iter().all(|it| (it.kind, &it.name) != (kind, &name))
-        };
-        let stored: Vec<_> =
-            subjects.iter().filter(|it| identity_of(it).is_some_and(is_stored)).collect();
-        let labels = Vec::from_iter(stored.iter().map(|subject| format!("{subject}: ")));
-        let record = |it: &mut Migration| {
-            note_namesakes(it, &namesakes);
-            begin_copy(it, &stored);
-            // The operator may have resolved a conflict that a comparison has listed.
-            it.not_kept.retain(|loss| labels.iter().all(|label| !loss.starts_with(label)));
-        };
-        self.importer.edit_migration(Stage::Running, &record).await?;
-        self.store_identities(&plan.request, owner, &outdated).await
+        self.store_identities(&plan.request, account.owner(), &outdated).await?;
+        // A policy without a replacement is deleted, which frees its name.
+        outdated.retain(|(kind, name)| {
+            *kind == ImportedKind::Policy && plan.request.policies.iter().all(|it| it.name != *name)
+        });
+        self.importer.edit_migration(Stage::Running, &|it| note_namesakes(it, &outdated)).await
     }
 
     async fn reconfigure(
@@ -185,7 +224,7 @@ impl Migrator<'_> {
 mod tests {
     use serde_json::{Value, json};
 
-    use quorate_admin::admin_api::ImportedKind::{AccessKey, Group, User};
+    use quorate_admin::admin_api::ImportedKind::{AccessKey, Group, Policy, User};
     use quorate_admin::admin_api::{IamPlan, ImportedKind};
     use quorate_base::env::{OsEntropy, UnixMillis};
     use quorate_minio::iam_export::Export;
@@ -193,9 +232,15 @@ mod tests {
         Account, AccountEdit, IdentityKind, NewAccessKey, PolicyId, Secret,
     };
     use quorate_registry::settings::policy::IdentityPolicy;
-    use quorate_sync::bucket_import::migration::{DirectorySpec, Migration, SourceSpec};
+    use quorate_sync::bucket_import::migration::{
+        DirectorySpec, Migration, SourceSpec, Stage, UNRECORDED,
+    };
 
-    use super::{begin_copy, narrow, note_namesakes, subject_of, uncopied};
+    use super::{
+        Fingerprints, begin_copy, conflicts_of, copies_in, narrow, note_namesakes, note_plan,
+        unrecorded_namesakes, was_copied,
+    };
+    use crate::changed_settings::subject_of;
 
     /// Returns the plan for an export that has these files, by name.
     fn plan_of(files: &Value) -> IamPlan {
@@ -211,6 +256,25 @@ mod tests {
 
     fn source_key(parent: &str) -> Value {
         json!({"parent": parent, "secretKey": "source-secret", "status": "on"})
+    }
+
+    fn allow(action: &str) -> Value {
+        let rule = json!({"Effect": "Allow", "Action": [action], "Resource": ["arn:aws:s3:::*"]});
+        json!({"Version": "2012-10-17", "Statement": [rule]})
+    }
+
+    /// Returns the plan for a source whose user `bob` holds the policy `name`, which allows `action`.
+    fn plan_with_holder(name: &str, action: &str) -> IamPlan {
+        plan_of(&json!({
+            "policies.json": {name: allow(action)},
+            "users.json": {"bob": source_user("source-secret")},
+            "user_mappings.json": {"bob": {"policy": name}},
+        }))
+    }
+
+    fn add_policy(edit: &mut AccountEdit<'_>, name: &str, action: &str) {
+        let document = IdentityPolicy::parse_minio(&allow(action).to_string()).unwrap();
+        edit.put_policy(name, document).unwrap();
     }
 
     fn account_with(fill: impl FnOnce(&mut AccountEdit<'_>)) -> Account {
@@ -236,10 +300,11 @@ mod tests {
         add_key(edit, Some(name), name, secret);
     }
 
-    /// Returns a migration that has the digests of `known`.
+    /// Returns a running migration that has the digests of `known`.
     fn migration_of(known: &[(ImportedKind, &str)]) -> Migration {
         let source = SourceSpec::Directory(DirectorySpec::default());
         let mut migration = Migration::new(source, UnixMillis(1));
+        migration.stage = Stage::Running;
         migration.fingerprints = known.iter().map(|it| (subject_of(it.0, it.1), 1)).collect();
         migration
     }
@@ -316,7 +381,7 @@ mod tests {
         let subjects = [subject_of(User, "bob"), subject_of(Group, "staff")];
         let outdated = narrow(&mut plan, &migration_of(&[]), &account, &subjects);
         let mut migration = migration_of(&[(User, "bob"), (Group, "staff")]);
-        note_namesakes(&mut migration, &uncopied(&plan, &account, &subjects, &outdated));
+        note_plan(&mut migration, &plan, &subjects, &outdated);
 
         account = account_with(|edit| add_user(edit, "bob", "local-secret"));
         plan = plan_of(&json!({"users.json": {"bob": source_user("source-secret")}}));
@@ -336,9 +401,129 @@ mod tests {
             edit.put_inline_policy(IdentityKind::Group, "staff", "all", document).unwrap();
         });
         let mut plan = plan_of(&json!({"groups.json": {"staff": {"status": "enabled"}}}));
+        let (mut migration, subjects) = (migration_of(&[]), [subject_of(Group, "staff")]);
+        begin_copy(&mut migration, &Vec::from_iter(&subjects));
 
-        plan.skip_namesakes(&account, &[]);
+        narrow(&mut plan, &migration, &account, &subjects);
 
         assert_eq!(skipped(&plan), ["staff"]);
+    }
+
+    #[test]
+    fn policy_that_hides_a_built_in_one_is_not_attached() {
+        let account = account_with(|edit| add_policy(edit, "writeonly", "s3:*"));
+        let mut plan = plan_with_holder("writeonly", "s3:PutObject");
+
+        narrow(&mut plan, &migration_of(&[]), &account, &[subject_of(User, "bob")]);
+
+        assert_eq!(skipped(&plan), ["bob"]);
+    }
+
+    #[test]
+    fn built_in_policy_follows_the_source_unless_the_cluster_hides_it() {
+        let readwrite = [(Policy, "readwrite".to_owned())];
+        let (mut migration, subjects) =
+            (migration_of(&[(Policy, "readwrite")]), [subject_of(Policy, "readwrite")]);
+        let plan = plan_with_holder("readwrite", "s3:*");
+        note_plan(&mut migration, &plan, &subjects, &[]);
+        let outdated_in = |account: &Account| {
+            let mut plan = plan_with_holder("readwrite", "s3:GetObject");
+            narrow(&mut plan, &migration, account, &subjects)
+        };
+
+        let hiding = account_with(|edit| add_policy(edit, "readwrite", "s3:PutObject"));
+
+        assert!(outdated_in(&hiding).is_empty());
+        assert_eq!(outdated_in(&account_with(|_| ())), readwrite);
+    }
+
+    #[test]
+    fn built_in_policy_does_not_stand_in_for_a_narrower_one() {
+        let mut plan = plan_with_holder("readwrite", "s3:GetObject");
+        let migration = migration_of(&[(Policy, "readwrite")]);
+
+        narrow(&mut plan, &migration, &account_with(|_| ()), &[subject_of(User, "bob")]);
+
+        assert!(matches!(&plan.request.policies[..], [it] if it.name == "readwrite"));
+    }
+
+    #[test]
+    fn identical_policy_is_shared_until_the_source_changes_it() {
+        let mut account = account_with(|edit| add_policy(edit, "team", "s3:*"));
+        let subjects = [subject_of(Policy, "team"), subject_of(User, "bob")];
+        let mut plan = plan_with_holder("team", "s3:*");
+        let outdated = narrow(&mut plan, &migration_of(&[]), &account, &subjects);
+        assert!(plan.skipped.is_empty() && plan.request.policies.is_empty());
+        let mut migration = migration_of(&[(Policy, "team"), (User, "bob")]);
+        note_plan(&mut migration, &plan, &subjects, &outdated);
+        account = account_with(|edit| {
+            add_policy(edit, "team", "s3:*");
+            add_user(edit, "bob", "source-secret");
+        });
+
+        plan = plan_with_holder("team", "s3:GetObject");
+        let outdated = narrow(&mut plan, &migration, &account, &subjects[..1]);
+
+        assert_eq!(outdated, [(User, "bob".to_owned())]);
+        assert_eq!(skipped(&plan), ["team", "bob"]);
+    }
+
+    #[test]
+    fn identical_group_and_user_are_not_adopted() {
+        let account = account_with(|edit| {
+            edit.create_like_minio(IdentityKind::Group, "staff").unwrap();
+            add_user(edit, "ada", "source-secret");
+        });
+        let mut plan = plan_of(&json!({
+            "users.json": {"ada": source_user("source-secret")},
+            "groups.json": {"staff": {"status": "enabled"}},
+        }));
+        let mut migration = migration_of(&[(User, "ada")]);
+        note_namesakes(&mut migration, &[(User, "ada".to_owned())]);
+        let subjects = [subject_of(Group, "staff"), subject_of(User, "ada")];
+
+        let outdated = narrow(&mut plan, &migration, &account, &subjects);
+
+        assert!(outdated.is_empty());
+        assert_eq!(skipped(&plan), ["staff", "ada"]);
+    }
+
+    #[test]
+    fn repeated_start_recognizes_only_matching_copies() {
+        let account = account_with(|edit| {
+            add_policy(edit, "team", "s3:*");
+            add_user(edit, "bob", "local-secret");
+        });
+        let mut plan = plan_with_holder("team", "s3:*");
+        let known = migration_of(&[(Policy, "team"), (User, "bob")]);
+        let migration = Migration { stage: Stage::Preparing, ..known };
+
+        let copies = copies_in(&account, &migration, &plan.request);
+        let conflicts = conflicts_of(&mut plan.request, &account, &copies);
+
+        assert_eq!(Vec::from_iter(copies), [(Policy, "team".to_owned())]);
+        assert_eq!(Vec::from_iter(conflicts), [(User, "bob".to_owned())]);
+    }
+
+    #[test]
+    fn record_without_digests_claims_only_matching_identities_since_its_start() {
+        let account = account_with(|edit| {
+            add_policy(edit, "team", "s3:*");
+            add_user(edit, "bob", "local-secret");
+        });
+        let plan = plan_with_holder("team", "s3:*");
+        let subjects = [subject_of(Policy, "team"), subject_of(User, "bob")];
+        let now: Fingerprints = subjects.iter().map(|it| (it.clone(), 1)).collect();
+
+        for (started, expected) in [(1, [true, false]), (2, [false, false])] {
+            let mut migration = Migration { started_unix_ms: started, ..migration_of(&[]) };
+            migration.fingerprints.insert(UNRECORDED.to_owned(), 0);
+
+            let found = unrecorded_namesakes(&plan, &migration, &account, &now);
+
+            note_namesakes(&mut migration, &found);
+            migration.fingerprints.clone_from(&now);
+            assert_eq!(subjects.each_ref().map(|it| was_copied(&migration, it)), expected);
+        }
     }
 }

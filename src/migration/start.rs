@@ -25,9 +25,10 @@ use quorate_sync::bucket_import::{ImportError, Importer};
 use quorate_sync::sites::{Placements, Sites};
 
 use super::bucket_plan::BucketPlan;
-use super::changed_settings::{BUCKET_SUBJECT, note_namesakes, subject_of};
+use super::changed_settings::{BUCKET_SUBJECT, note_namesakes};
 use super::inventory::{Inventory, Readers, label_of, source_of};
 use super::minio_config::MinioSettings;
+use super::namesakes::{Name, conflicts_of, copies_in, skip_conflicts, subjects_in, uncopied};
 
 /// The number of dropped settings that the record of a migration retains.
 const NOT_KEPT_MAX: usize = 200;
@@ -218,7 +219,8 @@ impl Migrator<'_> {
             let existing = registry.bucket(plan.name.as_str()).filter(|it| !is_migrating(it));
             existing.inspect(|bucket| plan.list_inherited(&bucket.settings));
         }
-        let namesakes = self.plan_identities(&mut inventory, &owner.owner).await?;
+        let namesakes =
+            self.plan_identities(&mut inventory, &owner.owner, earlier.as_ref()).await?;
         let plan = inventory.plan(&self.event_targets(), &options.accepted);
         if !plan.unaccepted.is_empty() {
             return Ok(plan);
@@ -233,6 +235,10 @@ impl Migrator<'_> {
         }
         let mut record = Migration { selected, ..self.record_of(source, earlier, &plan) };
         record.regions.extend(inventory.regions.clone());
+        if let Some(identities) = &inventory.identities {
+            let copied = subjects_in(&identities.request);
+            record.namesakes.retain(|it| !copied.contains(it));
+        }
         note_namesakes(&mut record, &namesakes);
         for (subject, digest) in &inventory.fingerprints {
             if record.stage == Stage::Preparing || subject.starts_with(BUCKET_SUBJECT) {
@@ -273,20 +279,21 @@ impl Migrator<'_> {
         });
     }
 
-    /// Skips the identities that cannot be imported, and returns them.
+    /// Skips the identities that cannot be imported. Returns all that get no copy, including the built-in
+    /// policies.
     async fn plan_identities(
         &self,
         inventory: &mut Inventory,
         owner: &OwnerId,
-    ) -> Result<Vec<(ImportedKind, String)>, ImportError> {
-        let Some(identities) = &mut inventory.identities else { return Ok(Vec::new()) };
+        earlier: Option<&Migration>,
+    ) -> Result<Vec<Name>, ImportError> {
+        let Some(plan) = &mut inventory.identities else { return Ok(Vec::new()) };
         let account = self.registry().account(owner).map_err(identity_error)?;
-        identities.skip_namesakes(&account, &[]);
-        self.check_identities(identities, owner, &[]).await?;
-        let mut left_out = identities.left_out(&account);
-        // External identities have no subjects, and their number could overfill the record.
-        left_out.retain(|it| inventory.fingerprints.get(&subject_of(it.0, &it.1)).is_some());
-        Ok(left_out)
+        let copies = earlier.map(|it| copies_in(&account, it, &plan.request)).unwrap_or_default();
+        let conflicts = conflicts_of(&mut plan.request, &account, &copies);
+        skip_conflicts(plan, &conflicts);
+        self.check_identities(plan, owner, &[]).await?;
+        Ok(uncopied(inventory.fingerprints.keys(), &copies, &subjects_in(&plan.request)))
     }
 
     fn record_of(

@@ -161,7 +161,7 @@ pub struct Migration {
     /// The digests of the source's settings and identities when they were copied, by subject.
     #[serde(default = "unrecorded")]
     pub fingerprints: SortedMap<String, u32>,
-    /// The subjects that were not copied, because this cluster has its own identities with their names.
+    /// The identities that were not copied, whose names this cluster may use.
     #[serde(default)]
     pub namesakes: Vec<String>,
     /// The subjects that the source has changed since then.
