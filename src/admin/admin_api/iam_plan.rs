@@ -94,59 +94,6 @@ impl IamPlan {
         }
     }
 
-    /// Skips the entities whose names `account` uses for something else, because the import would merge
-    /// their rights. The `copies` are its own earlier copies.
-    pub fn skip_namesakes(&mut self, account: &Account, copies: &[(ImportedKind, String)]) {
-        let json = |text: &str| serde_json::from_str::<Value>(text).ok();
-        let mut taken = Vec::new();
-        for ImportedPolicy { name, document } in &self.request.policies {
-            let existing = account.policy_by_name(name).ok().filter(|it| !it.is_builtin);
-            if existing.is_some_and(|it| json(it.document().text()) != json(document)) {
-                self.defaults.retain(|it| it != name);
-                taken.push((ImportedKind::Policy, name));
-            }
-        }
-        for ImportedGroup { name, policies, .. } in &self.request.groups {
-            let Ok(existing) = account.identity(IdentityKind::Group, name) else { continue };
-            let attached = account.attached_to(existing).map(|it| &it.name);
-            let differs = SortedSet::from_iter(attached) != SortedSet::from_iter(policies)
-                || !existing.inline.is_empty();
-            taken.extend(differs.then_some((ImportedKind::Group, name)));
-        }
-        for ImportedUser { name, secret_access_key, .. } in &self.request.users {
-            let differs = account.identity(IdentityKind::User, name).is_ok()
-                && !account.key(name).is_ok_and(|it| it.secret.0 == *secret_access_key);
-            taken.extend(differs.then_some((ImportedKind::User, name)));
-        }
-        for ImportedKey { access_key_id: id, secret_access_key, .. } in &self.request.access_keys {
-            let differs = account.key(id).is_ok_and(|it| it.secret.0 != *secret_access_key);
-            taken.extend(differs.then_some((ImportedKind::AccessKey, id)));
-        }
-        taken.retain(|(kind, name)| !copies.contains(&(*kind, (*name).clone())));
-        let reason = "the cluster has another one with this name; rename one of them";
-        let rejected = taken.into_iter().map(|(kind, name)| entity(kind, name, reason.to_owned()));
-        self.skip(rejected.collect());
-    }
-
-    /// Returns the skipped entities, whose names `account` may use for its own. A built-in policy is
-    /// not among them, because it may stand in for the source's.
-    #[must_use]
-    pub fn left_out(&self, account: &Account) -> Vec<(ImportedKind, String)> {
-        let is_builtin = |name: &str| account.policy_by_name(name).is_ok_and(|it| it.is_builtin);
-        let skipped = self.skipped.iter();
-        let left = skipped.filter(|it| it.kind != ImportedKind::Policy || !is_builtin(&it.name));
-        left.map(|it| (it.kind, it.name.clone())).collect()
-    }
-
-    /// Returns whether `account` has the user `name` with the secret that it has in this plan.
-    #[must_use]
-    pub fn has_copy_of_user(&self, account: &Account, name: &str) -> bool {
-        let user = self.request.users.iter().find(|it| it.name == name);
-        user.is_some_and(|user| {
-            account.key(name).is_ok_and(|it| it.secret.0 == user.secret_access_key)
-        })
-    }
-
     /// Lists those of the `new` entities that the source no longer has, but `account` has. Each is either left
     /// from an interrupted import or the cluster's own, so only an operator can decide about it.
     pub fn report_orphans(&mut self, new: &[(ImportedKind, String)], account: &Account) {
