@@ -330,6 +330,12 @@ def test_access_that_was_taken_away_later_returns_only_on_request(archive: Archi
 
     assert "Withheld: bucket photos" in archive.run(old, "restore", "photos", "--as", "again", "--to", before, code=3)
     assert not reads(old, account.key, "again") and reads(old, old.cluster.key, "again")
+    undo = ("restore", "photos", "--as", "again", "--to", before, "--undo-revocations")
+    assert "has withheld access" in archive.run(old, *undo, code=1)
+    archive.save(old)
+    for name in GOOD:
+        old.s3().delete_object(**PHOTOS, Key=name)
+    old.s3().delete_bucket(**PHOTOS)
     archive.save(old)
     for flags, code in (((), 3), (("--undo-revocations",), 0)):
         new = new_node()

@@ -1,5 +1,6 @@
 //! The `quorate backup restore` command.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use anyhow::{Context as _, ensure};
@@ -10,6 +11,7 @@ use quorate_admin::admin_api::endpoints;
 use quorate_base::env::UnixMillis;
 use quorate_base::types::{ByteCount, Cut, counted, with_causes};
 use quorate_macros::boxed;
+use quorate_registry::{RestoreAction, RestoredEntry};
 use quorate_sync::archive::{ArchivedBucket, Manifest, Snapshot};
 use quorate_sync::restore::{
     Expiry, RestoreBackupRequest, RestoreMode, RestoreState, RestoreStatus, RestoredBucket,
@@ -224,6 +226,8 @@ struct Past {
     snapshot: Option<Snapshot>,
     /// The last commit, if it is another one.
     later: Option<Snapshot>,
+    /// The last commits with the buckets that were deleted later, and their names.
+    last_commits: BTreeMap<String, Vec<String>>,
     /// The reason that later revocations may be unknown.
     doubt: Option<String>,
 }
@@ -269,6 +273,12 @@ impl RestoreArgs {
                 (later, doubt)
             }
         };
+        let is_wanted = |name: &str| self.bucket.as_ref().is_none_or(|it| it == name);
+        let last_commits =
+            match snapshot.as_ref().filter(|_| !self.in_place && !self.undo_revocations) {
+                Some(snapshot) => history.before_deletions(snapshot, &is_wanted).await?,
+                None => BTreeMap::new(),
+            };
         let cut = cut.or(snapshot.as_ref().map(|it| prompt_cut(it.name.time.0 / 1_000)));
         let cut =
             cut.context("the backup has no archive; for one of version 0.4.0, --to needs a time")?;
@@ -283,7 +293,14 @@ impl RestoreArgs {
                 "the backup has nothing from {to}; it starts at its setup, and ends with its retention"
             )
         };
-        Ok(Past { cut, manifest: manifest.with_context(missing)?, snapshot, later, doubt })
+        Ok(Past {
+            cut,
+            manifest: manifest.with_context(missing)?,
+            snapshot,
+            later,
+            last_commits,
+            doubt,
+        })
     }
 
     /// Returns the time of the commit that `latest` meant when the restore began, since that causes new ones.
@@ -309,6 +326,7 @@ impl RestoreArgs {
         Ok(RestoreBackupRequest {
             passphrase: self.pair.access.passphrase()?,
             later_commit: past.later.as_ref().map(|it| it.name.to_string()),
+            last_commits: past.last_commits.clone(),
             undo_revocations: self.undo_revocations,
             buckets: buckets.to_vec(),
             with_settings: self.bucket.is_none(),
@@ -438,9 +456,12 @@ impl Past {
                     let files = (self.manifest.export.clone(), later);
                     pair.preview(files, args.pair.access.passphrase()?).await
                 };
-                let later = self.later_manifest(pair).await?.filter(|_| !args.undo_revocations);
+                let withholding = async {
+                    let later = self.later_manifest(pair).await?.filter(|_| !args.undo_revocations);
+                    preview(later.map(|it| it.export)).await
+                };
                 // An attacker may have written the later one, and must not be able to prevent the restore.
-                let (plan, request) = match Box::pin(preview(later.map(|it| it.export))).await {
+                let (plan, request) = match Box::pin(withholding).await {
                     Ok(checked) => checked,
                     Err(error) => {
                         summary.doubts.extend(dry_run.then(|| format!("{REVOKED}: {error:#}")));
@@ -455,6 +476,12 @@ impl Past {
         };
         summary.withheld.clone_from(&settings.withheld);
         summary.narrowed.clone_from(&settings.narrowed);
+        let is_kept = |it: &&RestoredEntry| {
+            it.action == RestoreAction::Keep && it.entry.starts_with("identities")
+        };
+        let kept =
+            settings.entries.iter().filter(is_kept).filter(|_| dry_run && args.undo_revocations);
+        summary.doubts.extend(kept.map(|it| format!("this cluster keeps its own {}", it.entry)));
         if dry_run && has_settings {
             show(export::render_entries(&settings).trim_end());
         }

@@ -106,18 +106,20 @@ fn withhold_access(entry: &mut BucketEntry, later: &BucketSettings) {
 }
 
 /// Takes the access from the buckets in `entries` that they no longer give in `later`, and describes each change.
-/// A bucket that was deleted has revoked nothing.
-pub(crate) fn withhold_bucket_access(entries: &mut [Entry], later: &[Entry]) -> Vec<String> {
+/// A restore gives a bucket another date, so a later one with the same name and owner counts as the same.
+pub fn withhold_bucket_access(entries: &mut [Entry], later: &[Entry]) -> Vec<String> {
     let (mut buckets, mut notes) = (BTreeMap::new(), Vec::new());
     for entry in later {
         if let Entry::Bucket(it) = entry {
-            buckets.insert((&it.name, it.created), it);
+            buckets.insert(&it.name, it);
         }
     }
     for entry in entries {
         let Entry::Bucket(entry) = entry else { continue };
         let (name, before) = (entry.name.clone(), entry.settings.clone());
-        let Some(newer) = buckets.get(&(&name, entry.created)) else { continue };
+        let newer =
+            buckets.get(&name).filter(|it| it.created == entry.created || it.owner == entry.owner);
+        let Some(newer) = newer else { continue };
         withhold_access(entry, &newer.settings);
         if entry.settings != before {
             notes.push(format!("bucket {name} lost grants, public access or recipients later"));
@@ -223,7 +225,8 @@ mod tests {
         let mut entries =
             [Entry::Bucket(Box::new(bucket(BucketSettings { acl, ..granting(Rights::all()) })))];
         let later = bucket(granting(Rights::only(Right::Read)));
-        let namesake = BucketEntry { created: UnixMillis(2), ..later.clone() };
+        let namesake =
+            BucketEntry { created: UnixMillis(2), owner: guest.clone(), ..later.clone() };
 
         let notes = [namesake, later]
             .map(|it| withhold_bucket_access(&mut entries, &[Entry::Bucket(Box::new(it))]));

@@ -515,9 +515,8 @@ impl Account {
     /// Returns a policy that denies everything if one of the user's groups is disabled, as in MinIO.
     /// Skipping the group's policies instead would also lift their restrictions.
     pub(super) fn suspension(&self, user: &Identity) -> Option<IdentityPolicy> {
-        let deny = r#"{"Statement":[{"Effect":"Deny","Action":"*","Resource":"*"}]}"#;
         let is_suspended = self.groups_of(user).any(|group| group.is_disabled);
-        is_suspended.then(|| IdentityPolicy::from_valid(deny.to_owned()))
+        is_suspended.then(IdentityPolicy::denying_everything)
     }
 
     /// Returns the policies of a user or a role, including those of a user's groups.

@@ -83,7 +83,8 @@ pub fn withhold_later_revocations(
         let exists = account.owner.0 == ROOT_OWNER_ID || owners.contains(&account.owner);
         let newer = newer.filter(|_| exists).and_then(|it| decode(&it.secret).ok());
         let newer = newer.unwrap_or_else(|| Account::new(account.owner.clone()));
-        let (revoked, rights) = (account.withhold(&newer), account.withhold_rights(&newer));
+        account.revision = account.revision.saturating_add(1);
+        let (rights, revoked) = (account.withhold_rights(&newer), account.withhold(&newer));
         if revoked.is_empty() && rights.is_empty() {
             return true;
         }
@@ -124,9 +125,8 @@ fn withhold_credential(
 }
 
 impl Account {
-    /// Applies the revocations of `later` as one change, and describes each of them.
+    /// Disables what `later` has disabled or deleted, and describes each change.
     fn withhold(&mut self, later: &Self) -> Vec<String> {
-        self.revision = self.revision.saturating_add(1);
         let floors = later.session_floors();
         let has_ended_sessions =
             self.session_floors().iter().any(|(id, own)| floors.get(id) > Some(own));

@@ -1,13 +1,22 @@
 //! The rights that a later form of an account has taken from its users, groups, roles and providers.
 //!
-//! A right is removed where that lifts no `Deny`. An identity that still has more than its later form is disabled.
+//! A right is removed where that lifts no `Deny`. A later `Deny` becomes an inline policy. An identity that
+//! still has more than its later form is disabled.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::settings::policy::{IdentityPolicy, Statements};
 
-use super::account::{Account, Identity, IdentityKind, PolicyId};
+use super::account::{Account, Identity, IdentityKind, InlinePolicy, PolicyId};
+use super::builtin;
+
+/// The name of the inline policy with the later denials.
+const DENIALS: &str = "denied-after-the-backup";
+
+fn statements(policies: &[IdentityPolicy]) -> Statements {
+    Statements::of(policies.iter().map(IdentityPolicy::text))
+}
 
 impl Account {
     /// Returns the policies of an identity and of its groups, whether or not those are disabled.
@@ -24,16 +33,17 @@ impl Account {
     fn withhold_policies(&mut self, later: &Self) -> Vec<String> {
         let newer = BTreeMap::from_iter(later.custom_policies().map(|it| (&it.id, it.document())));
         let (mut subjects, mut removed) = (Vec::new(), Vec::new());
-        self.policies.retain(|_, policy| {
+        self.policies.retain(|name, policy| {
+            let namesake = later.policies.get(name).map(|it| it.document());
             let own = policy.document();
-            let left = own.narrowed(newer.get(&policy.id));
+            let left = own.narrowed(newer.get(&policy.id).or(namesake.as_ref()));
             if left.as_ref() != Some(&own) {
                 subjects.push(format!("the policy {}", policy.name));
             }
-            let Some(left) = left else {
-                removed.push(policy.reference());
-                return false;
-            };
+            removed.extend(left.is_none().then(|| policy.reference()));
+            // Its removal would give the name to the built-in policy that it hides.
+            let cover = || builtin::find(name).map(|_| IdentityPolicy::denying_everything());
+            let Some(left) = left.or_else(cover) else { return false };
             let policy = Arc::make_mut(policy);
             let number = policy.default_version;
             policy
@@ -52,8 +62,7 @@ impl Account {
 
     /// Returns `own` without the rights that `newer`, its form in `later`, lacks.
     fn left_of(&self, own: &Identity, (later, newer): (&Self, Option<&Identity>)) -> Identity {
-        let allowed = newer.map(|it| later.policies_of(it)).unwrap_or_default();
-        let allowed = Statements::of(allowed.iter().map(IdentityPolicy::text));
+        let allowed = statements(&newer.map(|it| later.policies_of(it)).unwrap_or_default());
         let stays = |it: &IdentityPolicy| {
             it.may_deny() || !Statements::of([it.text()]).allow_more_than(&allowed)
         };
@@ -68,16 +77,33 @@ impl Account {
                 || group.is_disabled
                 || self.policies_of(group).iter().any(IdentityPolicy::may_deny)
         });
-        let trust = |it: &Identity| Statements::of(it.role.as_ref().map(|it| it.trust.text()));
-        let remaining = self.policies_of(&left);
-        let has_more = Statements::of(remaining.iter().map(IdentityPolicy::text))
-            .are_narrowed_by(&allowed)
-            || newer.is_some_and(|it| trust(own).are_narrowed_by(&trust(it)));
+        let denials = statements(&self.policies_of(&left)).denials_added_by(&allowed);
+        if let Some(document) = denials.and_then(|it| IdentityPolicy::parse(&it).ok()) {
+            let denials = InlinePolicy { name: DENIALS.to_owned(), document };
+            left.inline.entry(DENIALS.to_owned()).or_insert(denials);
+        }
         // The members of a group are judged one by one.
-        if has_more && own.kind != IdentityKind::Group {
+        let Some(newer) = newer.filter(|_| own.kind != IdentityKind::Group) else { return left };
+        if self.has_more(&left, (later, newer)) {
             (left.is_disabled, left.sessions_from) = (true, self.revision);
         }
+        left.tags.retain(|key, value| newer.tags.get(key) == Some(value));
         left
+    }
+
+    /// Returns whether a user or a role may have a right that `newer` lacks, or a suspension that it never had.
+    fn has_more(&self, own: &Identity, (later, newer): (&Self, &Identity)) -> bool {
+        let trust = |it: &Identity| Statements::of(it.role.as_ref().map(|it| it.trust.text()));
+        let policies = self.policies_of(own);
+        let reads_tags =
+            policies.iter().any(|it| it.text().to_ascii_lowercase().contains("principaltag"));
+        let is_disabled_later =
+            |id: &String| later.groups.values().any(|it| it.is_disabled && it.id == *id);
+        let is_suspended = self.groups_of(own).any(|it| is_disabled_later(&it.id));
+        statements(&policies).are_narrowed_by(&statements(&later.policies_of(newer)))
+            || trust(own).are_narrowed_by(&trust(newer))
+            || (reads_tags && own.tags != newer.tags)
+            || (self.suspension(own).is_none() && is_suspended != later.suspension(newer).is_some())
     }
 
     fn withhold_providers(&mut self, later: &Self) -> Vec<String> {
@@ -93,7 +119,8 @@ impl Account {
         subjects
     }
 
-    /// Takes away what `later` has taken away, and describes each change. Disabled identities stay as they are.
+    /// Takes away what `later` has taken away, and describes each change. Users and roles that are disabled
+    /// or deleted stay as they are.
     pub(super) fn withhold_rights(&mut self, later: &Self) -> Vec<String> {
         let (number, mut subjects) = (self.number(), self.withhold_policies(later));
         subjects.extend(self.withhold_providers(later));
@@ -106,8 +133,11 @@ impl Account {
             let newer = BTreeMap::from_iter(later.identities(kind).map(|it| (&it.id, &**it)));
             let mut table = self.table(kind).clone();
             for own in table.values_mut().filter(|it| !it.is_disabled) {
-                let left = self.left_of(own, (later, newer.get(&own.id).copied()));
-                if left == **own {
+                let newer = newer.get(&own.id).copied();
+                let left = self.left_of(own, (later, newer));
+                if left == **own
+                    || (kind != IdentityKind::Group && newer.is_none_or(|it| it.is_disabled))
+                {
                     continue;
                 }
                 let (noun, name) = (kind.noun(), &own.name);
@@ -200,9 +230,51 @@ mod tests {
         let (nothing, reads) = (Some(Vec::new()), Some(vec!["Get"]));
         assert_eq!(
             users.map(|it| actions(&account, it)),
-            [None, nothing.clone(), reads.clone(), reads, nothing]
+            [Some(vec!["Get", "Put"]), nothing.clone(), reads.clone(), reads, nothing]
+        );
+        assert!(
+            account.identity(USER, "denied").unwrap().inline[super::DENIALS].document.may_deny()
         );
         assert!(account.identity(IdentityKind::Role, "open").unwrap().is_disabled);
         assert_eq!((account.providers().count(), notes.len()), (0, 6), "{notes:?}");
+    }
+
+    #[test]
+    fn a_restricted_policy_keeps_hiding_the_built_in_one() {
+        let entropy = OsEntropy::new();
+        let mut edit = AccountEdit::trial(UnixMillis(1), &entropy);
+        edit.put_policy("readwrite", policy("Allow", &["s3:GetObject"])).unwrap();
+        let mut account = edit.account.clone();
+        edit.put_policy("readwrite", policy("Allow", &["s3:PutObject"])).unwrap();
+
+        account.withhold_rights(&edit.account);
+
+        let document = account.policy_by_name("readwrite").unwrap().document();
+        assert_eq!(document, IdentityPolicy::denying_everything());
+    }
+
+    #[test]
+    fn suspensions_and_tags_follow_the_later_account() {
+        let entropy = OsEntropy::new();
+        let mut edit = AccountEdit::trial(UnixMillis(1), &entropy);
+        let users = ["joined", "left", "untagged"];
+        for user in users {
+            edit.create_user(user, "/").unwrap();
+        }
+        edit.create_group("retired", "/").unwrap();
+        edit.add_member("retired", "left").unwrap();
+        edit.set_tags(USER, "untagged", [("team".to_owned(), "finance".to_owned())].into())
+            .unwrap();
+        let mut account = edit.account.clone();
+        edit.add_member("retired", "joined").unwrap();
+        edit.remove_member("retired", "left").unwrap();
+        edit.disable(IdentityKind::Group, "retired").unwrap();
+        edit.set_tags(USER, "untagged", <_>::default()).unwrap();
+
+        account.withhold_rights(&edit.account);
+
+        let [joined, left, untagged] = users.map(|it| account.identity(USER, it).unwrap());
+        assert_eq!([joined, left, untagged].map(|it| it.is_disabled), [true, false, false]);
+        assert!(left.groups.is_empty() && untagged.tags.is_empty());
     }
 }

@@ -324,7 +324,12 @@ impl Round<'_> {
                 reused = Some(begun);
             }
             // A key that is overwritten faster than it is uploaded must let the others go first.
-            Some(_) => return Ok(()),
+            Some(_) => {
+                let name = position.key().as_str();
+                let error = format!("{name:?} was overwritten before its upload had ended");
+                self.queue.entry(key).and_modify(|it| it.error = Some(error));
+                return Ok(());
+            }
             None => {}
         }
         let result = self.transfer((&bucket, &live), reused.as_ref(), &mut new).await;

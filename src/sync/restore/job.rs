@@ -96,6 +96,9 @@ pub(super) struct Job {
     /// The bucket, once it exists.
     pub(super) id: Option<BucketId>,
     pub(super) paused_rules: Vec<LifecycleRule>,
+    /// Whether the settings were imported without some access, which a repetition cannot bring back.
+    #[serde(default)]
+    pub(super) has_withheld: bool,
     pub(super) is_comparing: bool,
     /// The position from which the current pass continues, in hexadecimal.
     pub(super) position: String,

@@ -1,10 +1,13 @@
 //! The start of a restore: its checks, the settings that it imports, and its jobs. Every step can be repeated.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use quorate_macros::boxed;
 use quorate_registry::backup::{
-    Withheld, denials_of_bucket, pause_expiry, rename_bucket, withhold_later_revocations,
+    Withheld, denials_of_bucket, pause_expiry, rename_bucket, withhold_bucket_access,
+    withhold_later_revocations,
 };
 use quorate_registry::identities::Secret;
 use quorate_registry::settings::SettingsChange;
@@ -48,6 +51,9 @@ pub struct RestoreBackupRequest {
     pub commit: String,
     /// The path of a later commit, whose revocations apply; `null` for none.
     pub later_commit: Option<String>,
+    /// The paths of the last commits with buckets that were deleted later, each with their names. The revocations
+    /// of those buckets apply.
+    pub last_commits: BTreeMap<String, Vec<String>>,
     /// Whether to bring back the access that was revoked later.
     pub undo_revocations: bool,
     /// The buckets to fill.
@@ -164,6 +170,11 @@ impl RestoreBackupRequest {
             earlier.as_ref().is_some_and(|it| it.status.state == RestoreState::Running);
         let beside = format!("restore beside it with '{from} --as NAME', or add --in-place");
         match (bucket, earlier) {
+            (Some(_), Some(it)) if is_same(&it) && it.has_withheld && self.undo_revocations => {
+                Err(refusal(format!(
+                    "bucket {into} is from a restore that has withheld access; restore into a new cluster, or with --as"
+                )))
+            }
             // The bucket may have changed since, and the cause of a difference may be gone.
             (Some(_), Some(it))
                 if is_same(&it)
@@ -173,7 +184,13 @@ impl RestoreBackupRequest {
             {
                 let (is_comparing, paused_rules) =
                     (it.status.differences == 0, it.paused_rules.clone());
-                Ok(Job { id: it.id, paused_rules, is_comparing, ..new })
+                Ok(Job {
+                    id: it.id,
+                    paused_rules,
+                    is_comparing,
+                    has_withheld: it.has_withheld,
+                    ..new
+                })
             }
             (Some(_), Some(it))
                 if is_same(&it)
@@ -225,12 +242,19 @@ impl RestoreBackupRequest {
         };
         let (mut wanted, mut doubt) =
             (Vec::from_iter(source.entries.extract_if(.., is_wanted)), None);
-        if let Some(later) = &self.later_commit {
+        let deleted = self.last_commits.iter().map(|it| (it.0, Some(it.1)));
+        for (commit, names) in self.later_commit.iter().map(|it| (it, None)).chain(deleted) {
             // An attacker may have written that commit, and must not be able to prevent the restore.
-            match self.open(replicator, later).await {
-                Ok(it) => withheld = withhold_later_revocations(&mut wanted, &it.entries, entropy),
-                Err(error) if error.is_transient() => return Err(error),
-                Err(error) => {
+            match (self.open(replicator, commit).await, names) {
+                (Ok(it), None) => {
+                    withheld = withhold_later_revocations(&mut wanted, &it.entries, entropy)
+                }
+                (Ok(Source { mut entries, .. }), Some(names)) => {
+                    entries.retain(|it| matches!(it, Entry::Bucket(it) if names.contains(&it.name.to_string())));
+                    withheld.narrowed.extend(withhold_bucket_access(&mut wanted, &entries));
+                }
+                (Err(error), _) if error.is_transient() => return Err(error),
+                (Err(error), _) => {
                     doubt = Some(format!("access that was revoked later may return: {error}"))
                 }
             }
@@ -255,6 +279,7 @@ impl RestoreBackupRequest {
             (replicator.catalog.registry(), replicator.catalog.coordinator().context());
         let mut source = self.open(replicator, &self.commit).await?;
         let (withheld, doubt) = self.withhold(replicator, &mut source).await?;
+        let has_withheld = !withheld.revoked.is_empty() || !withheld.narrowed.is_empty();
         let entries = if self.with_settings { source.entries.clone() } else { Vec::new() };
         let mut prepared = PreparedRestore { entries, withheld, doubt, jobs: Vec::new() };
         for bucket in self.copies.iter().filter(|it| registry.bucket(&it.into).is_none()) {
@@ -290,6 +315,7 @@ impl RestoreBackupRequest {
                 kv: entry.settings.kv,
                 id: None,
                 paused_rules,
+                has_withheld,
                 is_comparing: false,
                 position: String::new(),
                 status: RestoreStatus {

@@ -134,6 +134,12 @@ impl IdentityPolicy {
         Document::parse(text, PolicyKind::Identity).map(Self)
     }
 
+    pub(crate) fn denying_everything() -> Self {
+        Self::from_valid(
+            r#"{"Statement":[{"Effect":"Deny","Action":"*","Resource":"*"}]}"#.to_owned(),
+        )
+    }
+
     /// Wraps text that was validated earlier. If the text is invalid, the policy denies everything.
     pub(crate) fn from_valid(text: String) -> Self {
         Self(Document::new(text, Dialect::Aws))

@@ -73,6 +73,13 @@ impl Statements {
         self.allow_more_than(later) || later.all.iter().any(|it| !allows(it) && !self.cover(it))
     }
 
+    /// Returns the policy with the denials that only `later` has, if there are any.
+    pub(crate) fn denials_added_by(&self, later: &Self) -> Option<String> {
+        let all =
+            Vec::from_iter(later.all.iter().filter(|it| !allows(it) && !self.cover(it)).cloned());
+        Self::default().intersection(Self { all, version: later.version.clone() })
+    }
+
     /// Returns the policy that allows only what both allow, and denies what either denies, unless it is empty.
     fn intersection(self, later: Self) -> Option<String> {
         let (is_kept, is_added) = (
@@ -114,7 +121,7 @@ impl IdentityPolicy {
             return Some(self.clone());
         }
         let text = before.intersection(after)?;
-        Some(self.edited(&text).unwrap_or_else(|_| Self::from_valid(String::new())))
+        Some(self.edited(&text).unwrap_or_else(|_| Self::denying_everything()))
     }
 }
 
