@@ -94,7 +94,7 @@ impl Attempt {
     }
 
     /// Returns the nodes through which no operation has observed the attempt, or ever will.
-    pub(super) fn excluded(&self) -> BTreeSet<NodeId> {
+    fn excluded(&self) -> BTreeSet<NodeId> {
         self.denied.iter().copied().chain(self.withdrawn).collect()
     }
 }

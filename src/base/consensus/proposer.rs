@@ -41,7 +41,7 @@ pub enum Step<V> {
     Wait,
     /// Send this request exactly once to every voter.
     Send(AcceptorRequest<V>),
-    /// A majority now holds the operation's base value (R7). Prepare again immediately.
+    /// A majority now holds the base value (R3 and R7). Prepare again immediately.
     Settled,
     /// This attempt failed. Either give up, or wait (see [`Backoff`](super::Backoff)) and retry
     /// with a ballot later than `above`.
@@ -533,11 +533,10 @@ where
         matches!(self.intent, Intent::Renew)
     }
 
-    /// Returns whether half of the voters may still hold an attempt that counts as not applied. They would
-    /// be a majority after one voter has left, so the base must replace it before the write is repeated (R3).
+    /// Returns whether half of the voters may hold the write from any operation's round. They would be
+    /// a majority after one voter has left, so the base must replace the write before a retry (R3).
     fn may_be_tied(&self) -> bool {
-        let config = &self.voter_config;
-        config.settles_ties() && self.attempts.iter().any(|it| !config.is_majority(&it.excluded()))
+        self.voter_config.settles_ties() && !self.attempts.is_empty()
     }
 
     fn keeps_base(&self) -> bool {

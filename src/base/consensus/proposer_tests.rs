@@ -213,6 +213,28 @@ fn write_that_half_of_the_voters_deny_is_repeated_unless_the_other_half_can_serv
 }
 
 #[test]
+fn write_that_a_read_may_have_copied_to_half_of_the_voters_is_replaced_before_it_is_repeated() {
+    let voters = VoterConfig::new(VoterConfigNumber(1), [1, 2, 3, 4].map(node).into());
+    let voters = Arc::new(voters.without_half_reads());
+    let id = OperationId::from_bytes([1; 16]);
+    let mut round: TestProposer =
+        Proposer::new(ProductionRules, id, Intent::Write(Some(1)), voters);
+    round.write_blind(Ballot::at(2));
+    round.time_out();
+    round.prepare(Ballot::at(9));
+    let cell = RegisterValue { content: Some(1), lineage: Lineage::of_blind(id, Ballot::at(2)) };
+    let written_back = Some(Accepted { ballot: Ballot::at(3), cell });
+
+    round.handle(node(2), promise_with_evidence(written_back, &[3]));
+    round.handle(node(3), promise_with_evidence(accepted_value(4, 6), &[]));
+    let step = round.handle(node(4), promise_with_evidence(accepted_value(4, 6), &[]));
+
+    assert_eq!(proposed_content(step), Some(6), "nodes 1 and 2 may hold the write at ballot 3");
+    let steps = [2, 3, 4].map(|name| round.handle(node(name), accepted(Ballot::at(9))));
+    assert_eq!(steps, [Step::Wait, Step::Wait, Step::Settled]);
+}
+
+#[test]
 fn blind_write_retries_blindly_only_if_all_voters_rejected_it() {
     let again = |third: PriorAcceptance| {
         let mut round = proposer(Intent::Write(Some(1)));

@@ -181,9 +181,8 @@ pub trait Rules {
         config.is_majority(holders)
     }
 
-    /// Returns whether a write may retain the base value as its predecessor, as a versioned object
-    /// does. A majority must hold the base value. Otherwise, the value must be written back first
-    /// (R7).
+    /// Returns whether a new object version (R7) or a retry after a possible tie (R3) may build on the
+    /// base value. A majority must hold that value. Otherwise, it must be written back first.
     fn may_keep(&self, config: &VoterConfig, holders: &BTreeSet<NodeId>) -> bool {
         config.is_majority(holders)
     }
