@@ -1,12 +1,14 @@
 //! Configurations of the reconfiguration model. A plan lists the replicas of each epoch, the
 //! operations, and at most one deliberately broken rule.
 
+use std::collections::BTreeSet;
+
 use quorate_base::causality::HybridTime;
 use quorate_base::consensus::rules::{ProductionRules, Rules};
-use quorate_base::consensus::{Ballot, Lineage, majority};
+use quorate_base::consensus::{Ballot, Lineage, VoterConfig, majority};
 use quorate_base::reconfiguration::{ProposedReplica, ReplicaAssignments};
 use quorate_base::ring::{Epoch, LayoutVersion};
-use quorate_base::types::DiskId;
+use quorate_base::types::{DiskId, NodeId};
 
 use crate::plan::{Op, node};
 
@@ -27,6 +29,10 @@ impl Rules for ModelRules {
 
     fn promises_without_vote(&self) -> bool {
         self.fault != Some(Fault::NewcomerBreaksPromise)
+    }
+
+    fn may_keep(&self, config: &VoterConfig, holders: &BTreeSet<NodeId>) -> bool {
+        ProductionRules.may_keep(config, holders) || self.fault == Some(Fault::TiedWriteRepeated)
     }
 
     fn is_bypassed(&self, latest: &Lineage, first: Ballot) -> bool {
@@ -296,4 +302,6 @@ faults! {
     HiddenWriteRepeated,
     /// A write counts as overwritten in a new epoch, although the other write preceded it (R12).
     LateWriteDropped,
+    /// A write that half of the replicas may hold is repeated before a majority holds the base (R3).
+    TiedWriteRepeated,
 }

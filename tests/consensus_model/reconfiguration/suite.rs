@@ -266,6 +266,14 @@ fn widening_and_narrowing() -> Vec<Plan> {
     // The swap's promise blocks the put's value, so a join needs a rewrite.
     let blocked = [during(0, ahead), during(0, late), during(1, full_read().at((6, 6)))];
     let narrowing = [during(0, ahead.reaching(0b1110)), during(1, late)];
+    // Each put can end up on half of the replicas. Anti-entropy supplies the second copies, because
+    // requests to all replicas would exceed the state limit. The third attempt repeats the first put.
+    let tied = [
+        during(0, Op { tries: 3, ..blind(2).at((2, 2)).reaching(0b1110) }),
+        during(0, blind(3).at((4, 4)).reaching(0b0100)),
+        during(1, read().reaching(0b011)),
+        during(1, read().reaching(0b101).after(2)),
+    ];
     vec![
         with_riskiest_holders(plan("three, four", &[three, four], &competing_writes())),
         with_riskiest_holders(plan("three, four, swap, put, read", &[three, four], &blocked)),
@@ -277,6 +285,12 @@ fn widening_and_narrowing() -> Vec<Plan> {
             ..plan("three, four, three", &[three, four, &[1, 2, 4]], &one_put())
         }),
         Plan { initial_holders: vec![0b1110], ..plan("four, three", &[four, three], &narrowing) },
+        Plan {
+            initial_holders: vec![0b1111],
+            delivers_rejections: true,
+            transfers: BackgroundTransfers::All,
+            ..plan("four, three, a tied put", &[four, three], &tied)
+        },
     ]
 }
 
@@ -374,4 +388,5 @@ pub(crate) const FAULTS: &[(Fault, &str)] = &[
     (Fault::SecondJoinStartsEmpty, "an absent member is a source again"),
     (Fault::HiddenWriteRepeated, "a hidden blind put goes on"),
     (Fault::LateWriteDropped, "a late put goes on"),
+    (Fault::TiedWriteRepeated, "four, three, a tied put"),
 ];

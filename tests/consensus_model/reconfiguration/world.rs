@@ -10,9 +10,9 @@ use std::sync::Arc;
 
 use quorate_base::causality::HybridTime;
 use quorate_base::consensus::{
-    Accepted, Acceptor, AcceptorRequest, AcceptorResponse, Ballot, Intent, Lineage, Offer, Outcome,
-    PartitionVoteState, Proposer, RegisterValue, Request, RetryMode, Step, VoteMemory, VoterConfig,
-    labelled, majority,
+    Accepted, Acceptor, AcceptorRequest, AcceptorResponse, Ballot, Intent, Lineage, ObservedValue,
+    Offer, Outcome, PartitionVoteState, Proposer, RegisterValue, Request, RetryMode, Step,
+    VoteMemory, VoterConfig, labelled, majority,
 };
 use quorate_base::reconfiguration::{
     PurgeAgreement, ReplicaAssignments, ReplicaProgress, ReplicaState, ReplicaStatus, Vote,
@@ -144,6 +144,8 @@ pub(crate) enum Action {
     Decide,
     /// A coordinator starts an operation in the given epoch.
     Begin { op: usize, epoch: usize },
+    /// A coordinator completes a read in the given epoch without a Paxos round.
+    FastRead { op: usize, epoch: usize },
     /// A coordinator learns the next epoch and continues with its replicas.
     FollowEpoch { op: usize },
     /// An operation's request arrives.
@@ -297,6 +299,34 @@ impl Plan {
         self.execute_step(state, op, step);
     }
 
+    /// Completes a read if a majority holds the same value (rule 5). Unlike a prepare, such a read
+    /// leaves no promise that would block a write in flight.
+    fn fast_read(&self, state: &mut ModelState, op: usize, epoch: usize) -> Option<()> {
+        let assignments = Arc::clone(&state.assignments[epoch]);
+        let reach = self.operations[op].op.reach & !self.dead;
+        let replicas = assignments.owners.iter().map(|assignment| node_index(assignment.node));
+        let mut values = Vec::new();
+        for index in replicas.filter(|index| reach & bit(*index) != 0) {
+            let at = Arc::make_mut(&mut state.nodes[index]);
+            follow(at, &assignments);
+            if at.replica.serves(assignments.epoch) && self.counts(at) {
+                let vote_state = self.vote_state(at);
+                values.push(at.acceptor.current_value(&vote_state).cloned());
+            }
+        }
+        let is_on_majority = |value: &&Option<Accepted<Content>>| {
+            values.iter().filter(|other| other == value).count()
+                >= majority(assignments.owners.len())
+        };
+        let seen = match values.iter().find(is_on_majority)? {
+            Some(held) => ObservedValue { ballot: Some(held.ballot), cell: held.cell.clone() },
+            None => ObservedValue { ballot: None, cell: RegisterValue::NOTHING },
+        };
+        let (after, stage) = (state.finished(), Stage::Finished(Outcome::Read(seen)));
+        state.clients[op] = Arc::new(Client { after, epoch, stage, attempts: 1, sent: Vec::new() });
+        Some(())
+    }
+
     /// Acts as the driver and executes the proposer's next step.
     fn execute_step(&self, state: &mut ModelState, op: usize, step: Step<Content>) {
         let planned = self.operations[op].op;
@@ -330,7 +360,7 @@ impl Plan {
                     Step::Again { above, .. } => (above.0, Start::Full),
                     _ => (0, Start::Full),
                 };
-                let time = above.max(planned.times.1) + 1;
+                let time = above.max(planned.times.1).max(last_ballot_time(&client.sent)) + 1;
                 let step = start_attempt(coordinator, start, ballot(op, time));
                 self.execute_step(state, op, step);
             }
@@ -661,6 +691,7 @@ impl Plan {
                 self.begin(state, op, epoch);
                 Some(())
             }
+            Action::FastRead { op, epoch } => self.fast_read(state, op, epoch),
             Action::FollowEpoch { op } => self.follow_epoch(state, op),
             Action::Deliver { op, sent, to } => self.deliver(state, op, sent, to),
             Action::SendSnapshot { pair, epoch } => self.send_snapshot(state, pair, epoch),
@@ -694,7 +725,10 @@ impl Plan {
                 |earlier: usize| matches!(state.clients[earlier].stage, Stage::Finished(_));
             if planned.op.after.is_none_or(finished) {
                 let epochs = planned.epochs.0..=planned.epochs.1.min(state.assignments.len() - 1);
-                actions.extend(epochs.map(|epoch| Action::Begin { op, epoch }));
+                actions.extend(epochs.map(|epoch| match planned.op.start {
+                    Start::Read => Action::FastRead { op, epoch },
+                    _ => Action::Begin { op, epoch },
+                }));
             }
         }
         let is_running = matches!(client.stage, Stage::Running(_));
@@ -811,6 +845,14 @@ fn start_attempt(coordinator: &mut Coordinator, start: Start, ballot: Ballot) ->
         Start::Blind => coordinator.write_blind(ballot),
         _ => coordinator.prepare(ballot),
     }
+}
+
+/// Returns the ballot time of the latest request in `sent`. The request whose response ends an attempt
+/// is still listed, because requests are dropped only after the transition.
+fn last_ballot_time(sent: &[InFlightRequest]) -> u64 {
+    sent.last().map_or(0, |last| match &last.request_message.request {
+        Request::Prepare { ballot, .. } | Request::Accept { ballot, .. } => ballot.time.0,
+    })
 }
 
 /// Makes a node adopt the assignments if they are later than its own.
