@@ -57,7 +57,7 @@ fn an_object_that_came_and_went_during_an_outage_leaves_a_doubt() {
     run(THREE_NODES, async |it| {
         it.start_archive("--retention-days 3").await;
         it.deployment.internet.cut("source", "backup");
-        it.put("brief", vec![1]).await;
+        it.put("brief", vec![1; 8]).await;
         let (_, second) = it.checkpoint(it.source).await;
         it.source.client(0).s3_ok(BUCKET, S3Request::new(Method::DELETE, "brief")).await.unwrap();
         it.sleep(30).await;
