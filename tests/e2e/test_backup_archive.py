@@ -5,6 +5,7 @@ import json
 import pathlib
 import secrets
 import subprocess
+import tarfile
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -221,6 +222,24 @@ def test_files_are_listed_and_fetched_without_a_cluster(archive: Archive) -> Non
     assert file.read_bytes() == LARGE
     (archive.folder / "passphrase").write_text("mistyped horse battery")
     assert archive.alone("list", "photos", code=1) == archive.alone("get", "photos", "key-0", "-", code=1) == b""
+
+
+def test_a_stored_archive_of_format_1_is_restored(archive: Archive, new_node: NewNode) -> None:
+    archive.owner.create_bucket(Bucket=archive.bucket)
+    with tarfile.open(pathlib.Path(__file__).parents[1] / "fixtures/archive-1.tar.xz") as files:
+        for file in files:
+            archive.owner.put_object(Bucket=archive.bucket, Key=file.name, Body=files.extractfile(file))
+    new = new_node()
+
+    archive.run(new, "restore", "--to", "latest")
+
+    key = ("ARCHIVEFIXTURE", "the secret of the fixture")
+    s3, at = new.s3(key), {"Bucket": "kept", "Key": "report"}
+    newest, oldest = (s3.get_object(**at, VersionId=it) for name, it in versions(s3, "kept") if name == "report")
+    assert (oldest["Body"].read(), oldest["ObjectLockLegalHoldStatus"]) == (b"old", "ON")
+    assert (newest["Body"].read(), newest["ServerSideEncryption"]) == (b"new" * MIB, "AES256")
+    assert s3.get_object_tagging(**at)["TagSet"] == [{"Key": "city", "Value": "Zürich"}]
+    assert archive.alone("get", "kept", "note", "-", "--entry") == b"entry"
 
 
 def test_a_restore_in_place_overwrites_only_by_force_and_below_its_prefix(archive: Archive) -> None:

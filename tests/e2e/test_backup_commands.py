@@ -244,6 +244,8 @@ def test_the_setup_endangers_no_data_at_the_backup(clusters: Clusters, new_clust
     assert state(node, "photos")["mode"] == "exact" and "Status" not in backup.get_bucket_versioning(Bucket="taken")
     assert "--force" in clusters.run(node, "setup", "photos", "--retention-days", "3", code=1)
     assert " 3d " in clusters.run(node, "setup", "photos", "--retention-days", "3", "--force")
+    # The other copy keeps its retention, and its restore needs the settings in the archive.
+    assert status(node)["retention_days"] == 30
 
     (clusters.folder / "passphrase").write_text("mistyped horse battery")
     assert "does not open" in clusters.run(node, "setup", "photos", code=1)

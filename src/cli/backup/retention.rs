@@ -74,11 +74,15 @@ impl Pair {
         Ok(coverage)
     }
 
+    pub(super) async fn longest_retention(&self, source: &Source) -> anyhow::Result<u32> {
+        let all = self.inventory.coverages().await?.into_iter().map(|it| it.1.retention_days);
+        Ok(all.fold(source.retention_days, u32::max))
+    }
+
     /// Gives the manifests and the shared history of entries the longest retention of any copy.
     #[boxed]
     pub(super) async fn retain_shared(&self, source: &Source) -> anyhow::Result<()> {
-        let all = self.inventory.coverages().await?.into_iter().map(|it| it.1.retention_days);
-        let days = all.fold(source.retention_days, u32::max);
+        let days = self.longest_retention(source).await?;
         if self.backup.cluster.is_some() {
             expire_history(&self.backup.s3(HISTORY_BUCKET)?, days).await?;
         }

@@ -227,6 +227,21 @@ impl Setup<'_> {
         })
     }
 
+    /// Returns the retention that a recorded copy will have.
+    fn days_of(&self, (copy, old): &(String, Coverage), copies: &[ExistingCopy]) -> u32 {
+        let is_changed = self.args.buckets.is_empty()
+            || copies.iter().any(|it| it.copy == *copy && self.is_named(&it.bucket));
+        self.args.retention_days.filter(|_| is_changed).unwrap_or(old.retention_days)
+    }
+
+    /// Returns the retention of the archive, whose settings a restore of any copy needs.
+    fn archive_days(&self, source: &Source, copies: &[ExistingCopy]) -> u32 {
+        self.coverages
+            .iter()
+            .map(|it| self.days_of(it, copies))
+            .fold(source.retention_days, u32::max)
+    }
+
     /// Refuses a retention that deletes history, and a mistyped passphrase, which only a restore would
     /// otherwise notice.
     #[boxed]
@@ -236,11 +251,8 @@ impl Setup<'_> {
         source: &Source,
         copies: &[ExistingCopy],
     ) -> anyhow::Result<()> {
-        for (copy, old) in &self.coverages {
-            let is_changed = self.args.buckets.is_empty()
-                || copies.iter().any(|it| it.copy == *copy && self.is_named(&it.bucket));
-            let days =
-                self.args.retention_days.filter(|_| is_changed).unwrap_or(old.retention_days);
+        for coverage @ (copy, old) in &self.coverages {
+            let days = self.days_of(coverage, copies);
             ensure!(
                 days >= old.retention_days,
                 "a retention of {days} instead of {} days deletes the older history of {copy}; confirm with --force",
@@ -248,7 +260,7 @@ impl Setup<'_> {
             );
         }
         let (days, old) = (
-            source.retention_days,
+            self.archive_days(source, copies),
             self.before.retention_days.filter(|_| self.before.id == source.id),
         );
         ensure!(
@@ -420,7 +432,7 @@ impl Setup<'_> {
             ca_pem: backup.addresses.ca_pem()?,
             accepts_exact: self.has_copies(),
             archive_bucket: backup.provided.as_ref().map(|it| it.0.clone()),
-            retention_days: Some(source.retention_days),
+            retention_days: Some(self.archive_days(&source, &copies)),
             bandwidth: self.args.bandwidth.or(self.before.bandwidth).filter(|it| *it > 0),
             passphrase,
             chosen,
@@ -466,8 +478,8 @@ impl Setup<'_> {
 
     /// Adds the operator's steps for the archive, and returns the time of its first commit.
     #[boxed]
-    async fn finish_archive(&self, source: &Source, summary: &mut Summary) -> anyhow::Result<u64> {
-        summary.remarks.extend(self.pair.backup.expire_deleted_files(source.retention_days).await?);
+    async fn finish_archive(&self, days: u32, summary: &mut Summary) -> anyhow::Result<u64> {
+        summary.remarks.extend(self.pair.backup.expire_deleted_files(days).await?);
         let history = self.pair.history().await?;
         let Some(last) = history.names().next_back() else { return Ok(0) };
         let earlier = BTreeSet::from_iter(
@@ -480,7 +492,7 @@ impl Setup<'_> {
             .names()
             .find(|it| it.lineage == last.lineage)
             .map_or(0, |it| it.time.0 / 1_000 + 1);
-        Ok(Coverage { since: first, retention_days: source.retention_days, ..<_>::default() }
+        Ok(Coverage { since: first, retention_days: days, ..<_>::default() }
             .earliest(self.pair.now()))
     }
 
@@ -491,7 +503,8 @@ impl Setup<'_> {
             erasable: status.erasable,
             ..<_>::default()
         };
-        let archived_since = self.finish_archive(source, &mut summary).await?;
+        let archive_days = status.retention_days.unwrap_or(source.retention_days);
+        let archived_since = self.finish_archive(archive_days, &mut summary).await?;
         let is_used =
             |copy: &String| status.buckets.iter().any(|it| it.copy.as_ref() == Some(copy));
         summary.unused =
@@ -509,16 +522,15 @@ impl Setup<'_> {
                 });
                 continue;
             };
-            let mut earliest = archived_since;
+            let (mut earliest, mut retention_days) = (archived_since, archive_days);
             if state.is_exact {
                 let days = self.args.retention_days.filter(|_| self.is_named(&state.bucket));
                 let coverage = self.pair.retain(source, &copy, days).await?;
                 let copied = coverage.earliest(self.pair.now()).max(coverage.filled.unwrap_or(0));
-                earliest = earliest.min(copied);
+                (earliest, retention_days) = (earliest.min(copied), coverage.retention_days);
             }
-            let (bucket, retention_days) = (state.bucket, source.retention_days);
             summary.protected.push(Protected {
-                bucket,
+                bucket: state.bucket,
                 retention_days,
                 earliest_unix_ms: earliest * 1_000,
             });

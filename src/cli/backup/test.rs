@@ -317,8 +317,9 @@ async fn examine(
                 .filter_map(|it| Some(format!("{}: {}", it.bucket, it.problem.as_ref()?))),
         );
         if let Some(source) = source.filter(|_| status.retention_days.is_none()) {
-            summary.retention_days = Some(source.retention_days);
-            pair.backup.expire_deleted_files(source.retention_days).await?;
+            let days = pair.longest_retention(&source).await?;
+            summary.retention_days = Some(days);
+            pair.backup.expire_deleted_files(days).await?;
         }
     }
     summary.failures.extend(status.settings_problem.iter().map(|it| format!("settings: {it}")));
