@@ -207,7 +207,7 @@ def test_an_interrupted_restore_of_a_cluster_is_resumed(clusters: Clusters, new_
     good, before = entries(old, key, "photos"), clusters.protect()
     old.cli("bucket", "set", "photos", "--max-objects", "0")
     clusters.attack()
-    planted = old.cluster.create_key("planted")
+    planted, created = old.cluster.create_key("planted"), old.s3().list_buckets()["Buckets"][0]["CreationDate"]
     clusters.run(old, "setup", "photos")
     old.kill()
     new = new_cluster(3).nodes[0]
@@ -225,6 +225,8 @@ def test_an_interrupted_restore_of_a_cluster_is_resumed(clusters: Clusters, new_
     assert [it["Status"] for it in new.s3(key).get_bucket_lifecycle_configuration(**BUCKET)["Rules"]] == ["Disabled"]
     assert json.loads(new.cli("bucket", "info", "photos", "-o", "json").stdout)["quota"] == {"objects": 3}
     assert planted[0] not in new.cli("key", "list").stdout
+    # The copy compares terms only between writes of buckets with the same creation date.
+    assert new.s3(key).list_buckets()["Buckets"][0]["CreationDate"] > created and state(new, "photos")["rules"] == 0
     assert "another time" in clusters.run(new, "restore", "--to", end_second(), FROM_COPY, code=1)
     clusters.run(new, "setup", "photos")
     clusters.run(new, "restore", "photos", "--as", "again", "--to", settled_second(new, ["photos"]), FROM_COPY)

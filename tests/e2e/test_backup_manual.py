@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from answers import attempt
 from backup_pair import status
 from cluster import REGION, Node
 from programs import run
@@ -117,9 +118,8 @@ def test_the_manual_restores_everything_and_leaves_the_backup_unchanged(
 
     assert snapshot(new.s3(key)) == original
     assert kv(new, key, "export", "photos") == entries and len(entries.splitlines()) == 3
-    # The backup compares terms only between writes of buckets with the same creation date.
-    assert new.s3(key).list_buckets()["Buckets"][0]["CreationDate"] > created
-    assert state(new, "photos")["rules"] == 0
+    assert new.s3(key).list_buckets()["Buckets"][0]["CreationDate"] == created
+    assert attempt(new.s3(key).get_bucket_replication, **BUCKET) == {"Error": 404}
     assert backup.s3().head_object(**BUCKET, Key="held")["SSEKMSKeyId"] == "hr"
 
     follow("Resuming the backup", tmp_path)

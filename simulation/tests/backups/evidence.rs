@@ -4,6 +4,7 @@ use http::Method;
 
 use quorate_network::client::s3::S3Request;
 use quorate_simulation::entropy::Seed;
+use quorate_simulation::faults::isolate_nodes;
 
 use super::workload::{BUCKETS, versions};
 use super::{Run, run};
@@ -109,5 +110,43 @@ fn a_key_that_is_overwritten_faster_than_it_is_uploaded_lets_others_pass() {
 
         assert_eq!(keys, ["ancient", "other"], "{result:?}");
         assert!(result.is_err());
+    });
+}
+
+#[test]
+fn a_bucket_that_is_deleted_between_two_commits_is_restored_without_a_doubt() {
+    run(THREE_NODES, async |it| {
+        it.start_archive("--retention-days 3").await;
+        let (_, second) = it.checkpoint(it.source).await;
+        it.deployment.internet.cut("source", "backup");
+        for request in
+            [S3Request::new(Method::DELETE, "ancient"), S3Request::bucket(Method::DELETE)]
+        {
+            it.source.client(0).s3_ok(BUCKET, request).await.unwrap();
+        }
+        it.sleep(30).await;
+        it.deployment.internet.heal();
+        it.sleep(60).await;
+
+        let (result, keys) = it.restored_keys(&format!("@{second}")).await;
+
+        result.unwrap();
+        assert_eq!(keys, ["ancient"]);
+    });
+}
+
+#[test]
+fn an_isolated_node_does_not_call_the_backup_sound() {
+    run(THREE_NODES, async |it| {
+        it.start_archive("--retention-days 3").await;
+        let world = it.source.cluster.world();
+        isolate_nodes(world, &world.nodes()[..1]);
+        it.sleep(20).await;
+
+        let response = it.source.client(0).admin((Method::GET, "/v1/backup"), "").await.unwrap();
+
+        let status: serde_json::Value = serde_json::from_slice(&response.body).unwrap();
+        let states = status["buckets"].as_array().unwrap().iter().map(|it| it["state"].as_str());
+        assert_eq!(Vec::from_iter(states), [Some("failing"); 3]);
     });
 }

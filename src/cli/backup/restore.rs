@@ -132,16 +132,11 @@ fn render_jobs(summary: &Summary, verb: &str) -> String {
         );
     }
     for it in &summary.archived {
-        let (time, items) = (
-            format_time(it.saved_unix_ms),
-            counted(
-                if it.state == RestoreState::Finished { it.compared } else { it.items },
-                "item",
-            ),
-        );
+        let (time, items) = (format_time(it.saved_unix_ms), counted(it.items, "item"));
+        let bound = if it.state == RestoreState::Finished { "" } else { "up to " };
         let _ = writeln!(
             text,
-            "{verb} {}, saved at {time}, as bucket {}: {items}.",
+            "{verb} {}, saved at {time}, as bucket {}: {bound}{items}.",
             it.from, it.bucket
         );
         if it.differences > 0 {
@@ -203,7 +198,7 @@ fn render(summary: &Summary) -> String {
     text += &match (summary.dry_run, &summary.settings_from) {
         (true, _) => format!("Next: repeat the command with --to '{to}' and without --dry-run\n"),
         (false, Some(_)) => {
-            "Next: unless this is a drill, replace exposed keys, and run 'quorate backup setup'\n"
+            "Next: unless this is a drill, replace exposed keys, and run 'quorate backup setup --replace'\n"
                 .to_owned()
         }
         (false, None) if summary.buckets.is_empty() || summary.has_settings => String::new(),

@@ -12,4 +12,6 @@ pub use plan::{
     ARCHIVE_BUCKET, BackupCopy, BackupPlan, BackupTest, COPY_PREFIX, CopyStage, EXACT_PREFIX,
     HISTORY_BUCKET, INVENTORY_BUCKET, TargetRole, backup_label,
 };
-pub use restored::{denials_of_bucket, pause_expiry, rename_bucket, withhold_bucket_access};
+pub use restored::{
+    denials_of_bucket, forget_copy, pause_expiry, rename_bucket, withhold_bucket_access,
+};

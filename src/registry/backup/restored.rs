@@ -17,6 +17,8 @@ use crate::settings::{
     Subscriptions,
 };
 
+use super::plan::backup_label;
+
 /// Gives a bucket a new name, rewrites the resources of its policy for that name, and removes its
 /// subscriptions and its access logging.
 ///
@@ -41,6 +43,25 @@ pub fn rename_bucket(entry: &mut BucketEntry, name: BucketName) -> Result<(), St
     settings.logging = None;
     entry.name = name;
     Ok(())
+}
+
+/// Removes the rule that filled the exact copy of the bucket `original`, which a restored bucket does not continue.
+pub fn forget_copy(entry: &mut BucketEntry, original: &str) {
+    let label = backup_label(original);
+    retain_targets(&mut entry.settings.subscriptions, Purpose::Replication, &|it| it != label);
+}
+
+fn retain_targets(
+    subscriptions: &mut Subscriptions,
+    purpose: Purpose,
+    stays: &dyn Fn(&str) -> bool,
+) {
+    let (kept, ended): (Vec<_>, Vec<_>) =
+        subscriptions.of(purpose).partition(|it| stays(&it.target));
+    if !ended.is_empty() {
+        let kept = kept.into_iter().map(|it| (it.target.clone(), it.rules.clone())).collect();
+        subscriptions.replace(purpose, kept);
+    }
 }
 
 /// Disables the lifecycle rules that would delete restored versions, which keep their dates. Returns
@@ -93,15 +114,9 @@ fn withhold_access(entry: &mut BucketEntry, later: &BucketSettings) {
     if settings.heeds_object_acls() && !later.heeds_object_acls() {
         settings.ownership = Some(Ownership::BucketOwnerEnforced);
     }
-    let purpose = Purpose::Notification;
-    let (kept, ended): (Vec<_>, Vec<_>) = settings
-        .subscriptions
-        .of(purpose)
-        .partition(|it| later.subscriptions.find(purpose, &it.target).is_some());
-    if !ended.is_empty() {
-        let kept = kept.into_iter().map(|it| (it.target.clone(), it.rules.clone())).collect();
-        settings.subscriptions.replace(purpose, kept);
-    }
+    let is_notified =
+        |target: &str| later.subscriptions.find(Purpose::Notification, target).is_some();
+    retain_targets(&mut settings.subscriptions, Purpose::Notification, &is_notified);
     settings.logging.take_if(|it| later.logging.as_ref() != Some(it));
 }
 

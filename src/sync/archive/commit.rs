@@ -124,6 +124,9 @@ pub struct Commit {
     pub(crate) parent_settings_until: UnixMillis,
     /// The buckets, ordered by slot.
     pub buckets: Vec<ArchivedBucket>,
+    /// The slots that only the parent has, each with the time before which the parent has every change.
+    #[serde(default)]
+    pub(crate) dropped: Vec<(u32, UnixMillis)>,
     pub(crate) next_slot: u32,
     /// The items that are not saved yet, by key.
     pub(crate) queue: Vec<(Bytes, Work)>,

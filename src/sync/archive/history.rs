@@ -247,14 +247,11 @@ impl Snapshot {
     /// Returns the time before which the commit is known to have every change of `bucket`.
     #[must_use]
     pub fn bucket_until(&self, bucket: &ArchivedBucket) -> UnixMillis {
-        let later = self
-            .successor
-            .as_ref()
-            .and_then(|next| Some(&next.buckets[next.index_of(bucket.slot)?]));
-        bucket
-            .saved_until
-            .max(later.map(|it| it.parent_until).unwrap_or_default())
-            .min(self.horizon)
+        let later = self.successor.as_ref().and_then(|next| match next.index_of(bucket.slot) {
+            Some(index) => Some(next.buckets[index].parent_until),
+            None => next.dropped.iter().find(|it| it.0 == bucket.slot).map(|it| it.1),
+        });
+        bucket.saved_until.max(later.unwrap_or_default()).min(self.horizon)
     }
 
     /// Returns the time before which the commit is known to have every change of the settings.

@@ -1,6 +1,6 @@
 //! The marks of all members at one moment, and the time up to which they show every change.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
 
@@ -13,6 +13,11 @@ use quorate_macros::boxed;
 use quorate_registry::settings::KvMode;
 use quorate_registry::{BucketRecord, shards};
 
+use crate::archive::{Commit, item_key};
+
+/// The problem of a bucket that a collection does not cover.
+pub(super) const UNSEEN: &str =
+    "a change may be only on a node that is unreachable, or has yet to hand it over";
 /// The limits on the marks of all members, and of one.
 const MARKS_MAX: usize = 200_000;
 const PAGE_MARKS: (usize, usize) = (1_000, 20_000);
@@ -56,11 +61,31 @@ impl Collection {
         self.pages.iter().filter_map(|it| it.1.further).min()
     }
 
+    fn covers_all(&self) -> bool {
+        self.silent.is_empty() && !self.pages.iter().any(|it| it.1.has_hints)
+    }
+
+    /// Returns the slots that `head` has and `next` lacks, each with the time before which `head` has every change.
+    pub(super) fn dropped_between(&self, head: &Commit, next: &Commit) -> Vec<(u32, UnixMillis)> {
+        let is_queued = |slot| head.queue.iter().any(|it| it.0.starts_with(&item_key(slot, &[])));
+        let dropped =
+            head.buckets.iter().filter(|it| next.index_of(it.slot).is_none() && self.covers_all());
+        let whole =
+            dropped.filter(|it| it.scan.is_none() && it.problem.is_none() && !is_queued(it.slot));
+        let seen = self.further().unwrap_or(self.time).min(self.time);
+        let mut times = BTreeMap::from_iter(whole.map(|it| (it.id, (it.slot, seen))));
+        for (since, marked) in self.marks() {
+            let (Marked::Item(id, _) | Marked::Range(id, _)) = marked else { return Vec::new() };
+            times.entry(id).and_modify(|it| it.1 = it.1.min(since));
+        }
+        times.into_values().collect()
+    }
+
     /// Returns whether every acknowledged write of `bucket` is on a replica that has responded.
     pub(super) fn covers(&self, catalog: &Catalog, bucket: &BucketRecord) -> bool {
         // Any node can hold the only copy of a sloppy write.
         if bucket.level.is_sloppy() || bucket.settings.kv == KvMode::Siblings {
-            return self.silent.is_empty() && !self.pages.iter().any(|it| it.1.has_hints);
+            return self.covers_all();
         } else if self.silent.is_empty() {
             return true;
         }

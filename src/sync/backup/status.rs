@@ -17,7 +17,7 @@ use crate::bucket_replication::{Replicator, describe_differences, describe_rejec
 
 use crate::restore::{RestoreStatus, restore_statuses};
 
-use super::collection::Collection;
+use super::collection::{Collection, UNSEEN};
 use super::enrollment::subscription_of;
 use super::state::{ArchiveState, BucketProgress};
 
@@ -288,8 +288,11 @@ pub async fn detailed_backup_status(replicator: &Replicator) -> BackupStatus {
     for state in &mut status.buckets {
         let Some(bucket) = catalog.registry().bucket(&state.bucket) else { continue };
         let (positions, oldest) = marked.remove(&bucket.id).unwrap_or_default();
-        let mut is_certain =
-            marks.as_ref().is_some_and(|it| it.further().is_none() && it.covers(catalog, &bucket));
+        let mut is_certain = marks.as_ref().is_some_and(|it| it.further().is_none());
+        if !marks.as_ref().is_some_and(|it| it.covers(catalog, &bucket)) {
+            state.state = BackupState::Failing;
+            state.problem.get_or_insert_with(|| UNSEEN.to_owned());
+        }
         state.pending += positions.len() as u64;
         if let Some(subscription) = subscription_of(&bucket).filter(|_| state.is_exact) {
             let backlogs = catalog.outboxes().target_backlogs();

@@ -17,7 +17,7 @@ use crate::archive::{
 use crate::bucket_replication::Replicator;
 
 use super::cleaning::Cleaning;
-use super::collection::Collection;
+use super::collection::{Collection, UNSEEN};
 use super::index::Index;
 use super::manifest::Draft;
 use super::metrics;
@@ -125,10 +125,7 @@ fn assess(round: &mut Round<'_>, marks: Option<&Collection>) -> Vec<(String, Buc
             queued().find_map(|it| it.error.clone()).or(round.stalled.get(&bucket.slot).cloned());
         let is_whole = bucket.scan.is_none() && !bucket.has_gaps && !is_imported;
         let is_covered = marks.zip(record).map(|(marks, record)| marks.covers(catalog, &record));
-        let unseen = (is_covered == Some(false)).then(|| {
-            "a change may be only on a node that is down, or that has yet to hand it over"
-                .to_owned()
-        });
+        let unseen = (is_covered == Some(false)).then(|| UNSEEN.to_owned());
         let marks = marks.filter(|_| is_whole && is_covered == Some(true));
         let seen = marks.map(|it| it.further().unwrap_or(it.time).min(it.time)).unwrap_or_default();
         let (since, count) = (queued().map(|it| it.since).min(), queued().count() as u64);
@@ -350,6 +347,8 @@ impl Occasion<'_> {
             self.describe(&mut lists, (&mut commit, &mut next), &rows).await?;
             (commit.parent, commit.collected) =
                 (self.state.head.clone(), marks.as_ref().map_or(head.collected, |it| it.time));
+            commit.dropped =
+                marks.iter().flat_map(|it| it.dropped_between(head, &commit)).collect();
             let time = context.clock.wall().max(parent.map(|it| it.time).unwrap_or_default());
             // Readers choose by time, so a deposed writer must not store a commit with a later one.
             self.state.swap(catalog.registry(), None).await?;

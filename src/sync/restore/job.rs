@@ -54,7 +54,7 @@ pub struct RestoreStatus {
     pub saved_unix_ms: u64,
     /// The stage.
     pub state: RestoreState,
-    /// The number of versions and entries in the whole archived bucket.
+    /// The number of versions and entries in the whole archived bucket, and at the end that of the restored ones.
     pub items: u64,
     /// The number of those that were written.
     pub copied: u64,

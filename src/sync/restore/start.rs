@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use quorate_macros::boxed;
 use quorate_registry::backup::{
-    Withheld, denials_of_bucket, pause_expiry, rename_bucket, withhold_bucket_access,
+    Withheld, denials_of_bucket, forget_copy, pause_expiry, rename_bucket, withhold_bucket_access,
     withhold_later_revocations,
 };
 use quorate_registry::identities::Secret;
@@ -299,6 +299,7 @@ impl RestoreBackupRequest {
             }
             let mut entry = self.settings_of(registry, &source, bucket)?;
             entry.owner = owner.clone().unwrap_or(entry.owner);
+            forget_copy(&mut entry, &bucket.from);
             let paused_rules =
                 if self.mode == RestoreMode::New { pause_expiry(&mut entry) } else { Vec::new() };
             let (from, saved_unix_ms, items) =

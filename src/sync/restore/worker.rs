@@ -143,6 +143,7 @@ impl Restorer {
         if let Some(mut next) = progress.filter(|_| has_ended || due <= clock.monotonic()) {
             if has_ended && std::mem::replace(&mut next.is_comparing, true) {
                 (next.status.state, next.access) = (RestoreState::Finished, None);
+                next.status.items = next.status.compared;
             }
             next.status.problem = None;
             next.store(catalog.registry()).await?;

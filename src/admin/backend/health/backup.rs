@@ -3,6 +3,7 @@
 use quorate_base::env::UnixMillis;
 use quorate_base::types::counted;
 use quorate_sync::backup::BackupStatus;
+use quorate_sync::restore::RestoreState;
 
 use crate::admin_api::Finding;
 
@@ -31,7 +32,16 @@ pub(in crate::backend) fn findings(status: &BackupStatus, now: UnixMillis) -> Ve
         .iter()
         .filter(|it| it.problem != status.settings_problem)
         .filter_map(|it| Some(format!("bucket {}: {}", it.bucket, it.problem.as_ref()?)));
-    let gaps: Vec<String> = settings.chain(buckets).collect();
+    let restores = status.restores.iter().filter_map(|it| {
+        let interrupted =
+            (it.state == RestoreState::Preparing).then_some("its command has not started it");
+        Some(format!(
+            "the restore of bucket {}: {}",
+            it.bucket,
+            it.problem.as_deref().or(interrupted)?
+        ))
+    });
+    let gaps: Vec<String> = settings.chain(buckets).chain(restores).collect();
     if let Some(first) = gaps.first() {
         let summary = format!(
             "the backup has {}, starting with {first}",
