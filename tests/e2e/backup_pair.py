@@ -37,7 +37,10 @@ def settled_second(node: Node, buckets: Iterable[str]) -> str:
         if until(if_complete, PATIENCE_SECONDS, lambda: str(status(node)))["is_exact"]:
             catch_up(node, bucket)
     time.sleep(2)
-    return end_second()
+    second = end_second()
+    # A round that began within that second and met the next write would prove only a part of it.
+    time.sleep(0.5)
+    return second
 
 
 @dataclasses.dataclass

@@ -74,9 +74,10 @@ def entries(node: Node, key: tuple[str, str], bucket: str) -> dict[str, Any]:
 def test_a_bucket_is_restored_beside_the_damaged_one(clusters: Clusters, source: tuple[str, ...]) -> None:
     node, key = clusters.production, clusters.production.cluster.key
     good = entries(node, key, "photos")
-    # This value has expired at the restore.
-    Kv(node).put("photos", "lease", b"good", headers={"x-quorate-ttl": "7"})
-    expiry, before = time.time() + 7, clusters.protect()
+    clusters.protect()
+    # This value has expired at the restore, but not yet in the restored second.
+    Kv(node).put("photos", "lease", b"good", headers={"x-quorate-ttl": "12"})
+    expiry, before = time.time() + 12, settled_second(node, ["photos"])
     clusters.attack()
     time.sleep(max(0, expiry + 0.5 - time.time()))
 
@@ -296,8 +297,10 @@ def test_a_backup_without_a_manifest_is_restored_and_continued(clusters: Cluster
     assert " 9d " in clusters.run(node, "setup")
     clusters.attack()
     new = new_cluster(1).nodes[0]
-    assert "Withheld" in clusters.run(new, "restore", "--to", before)
+    output = clusters.run(new, "restore", "--to", before, code=3)
 
+    # By its record, the copy is older than its retention.
+    assert "Withheld" in output and "may lack its older versions" in output
     assert attempt(new.s3(leaked).list_buckets) == {"Error": 403}
     assert contents(new.s3(node.cluster.key), "photos") == GOOD and entries(new, node.cluster.key, "photos") == good
 

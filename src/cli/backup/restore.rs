@@ -269,11 +269,12 @@ impl RestoreArgs {
             }
         };
         let is_wanted = |name: &str| self.bucket.as_ref().is_none_or(|it| it == name);
-        let last_commits =
-            match snapshot.as_ref().filter(|_| !self.in_place && !self.undo_revocations) {
-                Some(snapshot) => history.before_deletions(snapshot, &is_wanted).await?,
-                None => BTreeMap::new(),
-            };
+        let (last_commits, is_whole) = match snapshot.as_ref().zip(later.as_ref()) {
+            Some(both) => history.before_deletions(both, &is_wanted).await?,
+            None => (BTreeMap::new(), true),
+        };
+        let doubt =
+            doubt.or((!is_whole).then(|| "some deletions of buckets are unknown".to_owned()));
         let cut = cut.or(snapshot.as_ref().map(|it| prompt_cut(it.name.time.0 / 1_000)));
         let cut =
             cut.context("the backup has no archive; for one of version 0.4.0, --to needs a time")?;

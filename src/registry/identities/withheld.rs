@@ -21,7 +21,7 @@ use crate::credentials::generate_credential;
 use crate::entries::{CredentialEntry, Entry};
 use crate::named_keys::is_named_key_id;
 use crate::root::ROOT_OWNER_ID;
-use crate::settings::policy::IdentityPolicy;
+use crate::settings::policy::{IdentityPolicy, Policy};
 
 use super::account::{AccessKey, Account, IdentityKind};
 use super::storage::{decode, encode, is_account_row};
@@ -32,6 +32,17 @@ pub(crate) fn account_in(entry: &Entry) -> Option<Account> {
         Entry::Credential(row) if is_account_row(&row.id) => decode(&row.secret).ok(),
         _ => None,
     }
+}
+
+/// Returns the text of the bucket policy or of the trust policies in an entry, if it has conditions.
+fn resource_policies(entry: &Entry) -> String {
+    let account = account_in(entry);
+    let roles = account.iter().flat_map(|it| it.identities(IdentityKind::Role));
+    let mut texts = Vec::from_iter(roles.filter_map(|it| Some(it.role.as_ref()?.trust.text())));
+    if let Entry::Bucket(bucket) = entry {
+        texts.extend(bucket.settings.policy.iter().map(Policy::text));
+    }
+    texts.into_iter().filter(|it| it.contains("Condition")).collect()
 }
 
 /// The access that a restore does not bring back, as one sentence for each change.
@@ -53,6 +64,8 @@ pub fn withhold_later_revocations(
     entropy: &dyn Entropy,
 ) -> Withheld {
     let (mut rows, mut owners, mut notes) = (BTreeMap::new(), BTreeSet::new(), Vec::new());
+    let shared =
+        String::from_iter(entries.iter().chain(later).map(resource_policies)).to_ascii_lowercase();
     let mut narrowed = withhold_bucket_access(entries, later);
     for entry in later {
         let Entry::Credential(row) = entry else { continue };
@@ -84,7 +97,8 @@ pub fn withhold_later_revocations(
         let newer = newer.filter(|_| exists).and_then(|it| decode(&it.secret).ok());
         let newer = newer.unwrap_or_else(|| Account::new(account.owner.clone()));
         account.revision = account.revision.saturating_add(1);
-        let (rights, revoked) = (account.withhold_rights(&newer), account.withhold(&newer));
+        let (rights, revoked) =
+            (account.withhold_rights(&newer, &shared), account.withhold(&newer));
         if revoked.is_empty() && rights.is_empty() {
             return true;
         }

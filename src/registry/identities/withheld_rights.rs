@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::settings::policy::{IdentityPolicy, Statements};
+use crate::settings::policy::{GROUPS_KEY, IdentityPolicy, Statements};
 
 use super::account::{Account, Identity, IdentityKind, InlinePolicy, PolicyId};
 use super::builtin;
@@ -61,7 +61,12 @@ impl Account {
     }
 
     /// Returns `own` without the rights that `newer`, its form in `later`, lacks.
-    fn left_of(&self, own: &Identity, (later, newer): (&Self, Option<&Identity>)) -> Identity {
+    fn left_of(
+        &self,
+        own: &Identity,
+        (later, newer): (&Self, Option<&Identity>),
+        shared: &str,
+    ) -> Identity {
         let allowed = statements(&newer.map(|it| later.policies_of(it)).unwrap_or_default());
         let stays = |it: &IdentityPolicy| {
             it.may_deny() || !Statements::of([it.text()]).allow_more_than(&allowed)
@@ -84,10 +89,17 @@ impl Account {
         }
         // The members of a group are judged one by one.
         let Some(newer) = newer.filter(|_| own.kind != IdentityKind::Group) else { return left };
-        if self.has_more(&left, (later, newer)) {
+        let both = [self.policies_of(own), later.policies_of(newer)].concat();
+        let reads = |key: &str| {
+            shared.contains(key)
+                || both.iter().any(|it| it.text().to_ascii_lowercase().contains(key))
+        };
+        // A condition can allow or deny by such a value, so neither the earlier nor the later one is safe.
+        let is_conditional = (own.tags != newer.tags && reads("principaltag"))
+            || (own.groups != newer.groups && reads(GROUPS_KEY));
+        if is_conditional || self.has_more(&left, (later, newer)) {
             (left.is_disabled, left.sessions_from) = (true, self.revision);
         }
-        left.tags.retain(|key, value| newer.tags.get(key) == Some(value));
         left
     }
 
@@ -95,14 +107,11 @@ impl Account {
     fn has_more(&self, own: &Identity, (later, newer): (&Self, &Identity)) -> bool {
         let trust = |it: &Identity| Statements::of(it.role.as_ref().map(|it| it.trust.text()));
         let policies = self.policies_of(own);
-        let reads_tags =
-            policies.iter().any(|it| it.text().to_ascii_lowercase().contains("principaltag"));
         let is_disabled_later =
             |id: &String| later.groups.values().any(|it| it.is_disabled && it.id == *id);
         let is_suspended = self.groups_of(own).any(|it| is_disabled_later(&it.id));
         statements(&policies).are_narrowed_by(&statements(&later.policies_of(newer)))
             || trust(own).are_narrowed_by(&trust(newer))
-            || (reads_tags && own.tags != newer.tags)
             || (self.suspension(own).is_none() && is_suspended != later.suspension(newer).is_some())
     }
 
@@ -120,8 +129,8 @@ impl Account {
     }
 
     /// Takes away what `later` has taken away, and describes each change. Users and roles that are disabled
-    /// or deleted stay as they are.
-    pub(super) fn withhold_rights(&mut self, later: &Self) -> Vec<String> {
+    /// or deleted stay as they are. `shared` is the lowercase text of all bucket policies and trust policies.
+    pub(super) fn withhold_rights(&mut self, later: &Self, shared: &str) -> Vec<String> {
         let (number, mut subjects) = (self.number(), self.withhold_policies(later));
         subjects.extend(self.withhold_providers(later));
         let mut notes = Vec::from_iter(
@@ -134,7 +143,7 @@ impl Account {
             let mut table = self.table(kind).clone();
             for own in table.values_mut().filter(|it| !it.is_disabled) {
                 let newer = newer.get(&own.id).copied();
-                let left = self.left_of(own, (later, newer));
+                let left = self.left_of(own, (later, newer), shared);
                 if left == **own
                     || (kind != IdentityKind::Group && newer.is_none_or(|it| it.is_disabled))
                 {
@@ -215,7 +224,7 @@ mod tests {
         edit.create_role("open", "/", trusting("*")).unwrap();
         edit.create_provider("https://id.example.com", vec!["app".to_owned()], Vec::new()).unwrap();
         let mut account = edit.account.clone();
-        assert_eq!(account.withhold_rights(&edit.account), [""; 0]);
+        assert_eq!(account.withhold_rights(&edit.account, ""), [""; 0]);
         edit.put_inline_policy(USER, "denied", "own", policy("Deny", &both[..1])).unwrap();
         edit.detach_policy(USER, "detached", &kept).unwrap();
         edit.delete_inline_policy(USER, "promoted", "own").unwrap();
@@ -225,7 +234,7 @@ mod tests {
         edit.set_role_settings("open", trusting("arn:aws:iam::123456789012:root")).unwrap();
         edit.delete_provider("id.example.com").unwrap();
 
-        let notes = account.withhold_rights(&edit.account);
+        let notes = account.withhold_rights(&edit.account, "");
 
         let (nothing, reads) = (Some(Vec::new()), Some(vec!["Get"]));
         assert_eq!(
@@ -247,7 +256,7 @@ mod tests {
         let mut account = edit.account.clone();
         edit.put_policy("readwrite", policy("Allow", &["s3:PutObject"])).unwrap();
 
-        account.withhold_rights(&edit.account);
+        account.withhold_rights(&edit.account, "");
 
         let document = account.policy_by_name("readwrite").unwrap().document();
         assert_eq!(document, IdentityPolicy::denying_everything());
@@ -271,10 +280,12 @@ mod tests {
         edit.disable(IdentityKind::Group, "retired").unwrap();
         edit.set_tags(USER, "untagged", <_>::default()).unwrap();
 
-        account.withhold_rights(&edit.account);
+        let mut unread = account.clone();
+        unread.withhold_rights(&edit.account, "");
+        account.withhold_rights(&edit.account, "aws:principaltag/team");
 
         let [joined, left, untagged] = users.map(|it| account.identity(USER, it).unwrap());
-        assert_eq!([joined, left, untagged].map(|it| it.is_disabled), [true, false, false]);
-        assert!(left.groups.is_empty() && untagged.tags.is_empty());
+        assert_eq!([joined, left, untagged].map(|it| it.is_disabled), [true, false, true]);
+        assert!(left.groups.is_empty() && !unread.identity(USER, "untagged").unwrap().is_disabled);
     }
 }

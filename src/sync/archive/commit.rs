@@ -14,6 +14,9 @@ use super::item::Item;
 /// The start of the path of every commit.
 pub(super) const COMMITS: &str = "archive/commits/";
 
+/// The number of deleted buckets that a commit lists.
+pub(super) const DELETED_MAX: usize = 2_000;
+
 /// The parts of a commit's path. Names sort by lineage and then by time.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CommitName {
@@ -109,6 +112,15 @@ pub struct ArchivedBucket {
     pub(crate) parent_until: UnixMillis,
 }
 
+/// A bucket that was deleted. A restore of an earlier state needs its last restrictions.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct DeletedBucket {
+    pub(super) slot: u32,
+    pub(super) name: String,
+    /// The path of the last commit whose settings have the bucket.
+    pub(super) commit: String,
+}
+
 /// One saved state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Commit {
@@ -127,6 +139,9 @@ pub struct Commit {
     /// The slots that only the parent has, each with the time before which the parent has every change.
     #[serde(default)]
     pub(crate) dropped: Vec<(u32, UnixMillis)>,
+    /// The latest deletions within the retention, oldest first.
+    #[serde(default)]
+    pub(crate) deleted: Vec<DeletedBucket>,
     pub(crate) next_slot: u32,
     /// The items that are not saved yet, by key.
     pub(crate) queue: Vec<(Bytes, Work)>,
@@ -147,6 +162,27 @@ impl Commit {
         self.runs.iter().map(|it| &it.table).chain(&self.manifest).cloned().collect()
     }
 
+    /// Lists the buckets of the parent that are `gone`, and forgets the deletions before the commit number `floor`.
+    pub(crate) fn note_deletions<'a>(
+        &mut self,
+        gone: impl Iterator<Item = &'a ArchivedBucket>,
+        floor: u64,
+    ) {
+        let Some(parent) = &self.parent else { return };
+        for ArchivedBucket { slot, name, .. } in gone {
+            if self.deleted.iter().all(|it| it.slot != *slot) {
+                self.deleted.push(DeletedBucket {
+                    slot: *slot,
+                    name: name.clone(),
+                    commit: parent.clone(),
+                });
+            }
+        }
+        self.deleted
+            .retain(|it| CommitName::parse(&it.commit).is_some_and(|it| it.sequence >= floor));
+        self.deleted.drain(..self.deleted.len().saturating_sub(DELETED_MAX));
+    }
+
     /// Returns the index of the bucket with this slot.
     pub(crate) fn index_of(&self, slot: u32) -> Option<usize> {
         self.buckets.binary_search_by_key(&slot, |it| it.slot).ok()
@@ -155,7 +191,37 @@ impl Commit {
 
 #[cfg(test)]
 mod tests {
-    use super::CommitName;
+    use super::{ArchivedBucket, BucketId, Commit, CommitName};
+
+    #[test]
+    fn a_deletion_names_the_last_commit_with_the_settings_until_that_expires() {
+        let path = |sequence: u64| format!("archive/commits/l/{sequence:012}-0000000000009-d");
+        let (items, bytes, scan, has_gaps, problem, saved_until, parent_until) = <_>::default();
+        let (slot, id, name) = (0, BucketId::from_bytes([1; 16]), "b".to_owned());
+        let gone = ArchivedBucket {
+            slot,
+            id,
+            name,
+            items,
+            bytes,
+            scan,
+            has_gaps,
+            problem,
+            saved_until,
+            parent_until,
+        };
+        let mut commit = Commit::default();
+
+        // A bucket that is deleted during a round keeps its slot for one more commit.
+        for parent in [4, 5] {
+            commit.parent = Some(path(parent));
+            commit.note_deletions([&gone].into_iter(), 4);
+        }
+
+        assert_eq!(Vec::from_iter(commit.deleted.iter().map(|it| it.commit.clone())), [path(4)]);
+        commit.note_deletions([].into_iter(), 5);
+        assert_eq!(commit.deleted, []);
+    }
 
     #[test]
     fn only_the_generated_spelling_is_a_name() {

@@ -4,7 +4,6 @@
 //! provider had received it by a time that the operator trusts.
 
 use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 
 use quorate_base::env::UnixMillis;
 use quorate_base::types::Cut;
@@ -13,7 +12,7 @@ use quorate_network::client::s3::S3Client;
 use quorate_registry::ExportKey;
 
 use super::cipher::ArchiveKey;
-use super::commit::{ArchivedBucket, COMMITS, Commit, CommitName};
+use super::commit::{ArchivedBucket, COMMITS, Commit, CommitName, DELETED_MAX};
 use super::error::ArchiveError;
 use super::provider::{Provider, list_current, list_versions};
 
@@ -48,14 +47,6 @@ pub struct Snapshot {
 
 fn second_of(name: &CommitName) -> u64 {
     name.time.0 / 1_000
-}
-
-/// Returns the slots of a commit's buckets. A damaged or forged commit has none.
-async fn slots_of(provider: &Provider, name: &CommitName) -> Result<Vec<u32>, ArchiveError> {
-    match provider.commit(name).await {
-        Err(error) if error.is_transient() => Err(error),
-        commit => Ok(commit.iter().flat_map(|it| &it.buckets).map(|it| it.slot).collect()),
-    }
 }
 
 impl History {
@@ -168,37 +159,34 @@ impl History {
         failures.into_iter().next().map_or(Ok(None), |it| Err(it.1))
     }
 
-    /// Returns the paths of the last commits with the buckets of `snapshot` that were deleted later, each with the
-    /// names of those buckets. Only the buckets that `is_wanted` selects count.
+    /// Returns the paths of the last commits with the buckets that were deleted after `snapshot`, each with the names
+    /// that `is_wanted` selects, and whether those are all. `later` is the last commit of any lineage.
     ///
     /// # Errors
     /// Returns an error if the provider cannot be reached.
     #[boxed]
     pub async fn before_deletions(
         &self,
-        snapshot: &Snapshot,
+        (snapshot, later): (&Snapshot, &Snapshot),
         is_wanted: &(dyn Fn(&str) -> bool + Sync),
-    ) -> Result<BTreeMap<String, Vec<String>>, ArchiveError> {
-        let names = self.commits.range(&snapshot.name..).map(|it| it.0);
-        let names = Vec::from_iter(names.take_while(|it| it.lineage == snapshot.name.lineage));
-        let (mut slots, mut found) =
-            (BTreeMap::<usize, Vec<u32>>::new(), BTreeMap::<_, Vec<_>>::new());
-        for bucket in snapshot.commit.buckets.iter().filter(|it| is_wanted(&it.name)) {
-            // A lineage never uses a slot again, and most buckets are still in its last commit.
-            let (mut with, mut without, mut next) = (0, names.len(), names.len().saturating_sub(1));
-            while next > with {
-                if let Entry::Vacant(entry) = slots.entry(next) {
-                    entry.insert(slots_of(&snapshot.provider, names[next]).await?);
-                }
-                let has_bucket = slots[&next].binary_search(&bucket.slot).is_ok();
-                *(if has_bucket { &mut with } else { &mut without }) = next;
-                next = with.midpoint(without);
-            }
-            if with > 0 && without < names.len() {
-                found.entry(names[with].to_string()).or_default().push(bucket.name.clone());
+    ) -> Result<(BTreeMap<String, Vec<String>>, bool), ArchiveError> {
+        let (mut lists, mut is_whole) = (vec![later.commit.deleted.clone()], true);
+        let last = self.names().rfind(|it| it.lineage == snapshot.name.lineage);
+        if let Some(last) = last.filter(|it| it.lineage != later.name.lineage) {
+            match snapshot.provider.commit(last).await {
+                Ok(commit) => lists.push(commit.deleted),
+                Err(error) if error.is_transient() => return Err(error),
+                Err(_) => is_whole = false,
             }
         }
-        Ok(found)
+        let mut found = BTreeMap::<_, Vec<_>>::new();
+        for mut list in lists {
+            list.retain(|it| CommitName::parse(&it.commit).is_some_and(|it| it > snapshot.name));
+            is_whole &= list.len() < DELETED_MAX;
+            list.retain(|it| is_wanted(&it.name) && snapshot.commit.bucket(&it.name).is_some());
+            list.into_iter().for_each(|it| found.entry(it.commit).or_default().push(it.name));
+        }
+        Ok((found, is_whole))
     }
 
     /// Returns a sign that `chosen` is not the last honest commit within `cut`.

@@ -258,6 +258,16 @@ impl Occasion<'_> {
         packer.finish().await
     }
 
+    /// Makes `commit`, whose settings have been read, the successor of `head`.
+    fn link(&self, commit: &mut Commit, head: &Commit, marks: Option<&Collection>) {
+        commit.parent.clone_from(&self.state.head);
+        commit.collected = marks.map_or(head.collected, |it| it.time);
+        commit.dropped = marks.map(|it| it.dropped_between(head, commit)).unwrap_or_default();
+        let is_gone =
+            |it: &&ArchivedBucket| self.catalog().registry().bucket_by_id(it.id).is_none();
+        commit.note_deletions(head.buckets.iter().filter(is_gone), self.state.floor);
+    }
+
     /// Queues all work of this round besides the marks. Returns whether the provider has lost runs.
     async fn prepare(
         &self,
@@ -345,10 +355,7 @@ impl Occasion<'_> {
                 self.compact(&mut lists, &mut commit).await?;
             }
             self.describe(&mut lists, (&mut commit, &mut next), &rows).await?;
-            (commit.parent, commit.collected) =
-                (self.state.head.clone(), marks.as_ref().map_or(head.collected, |it| it.time));
-            commit.dropped =
-                marks.iter().flat_map(|it| it.dropped_between(head, &commit)).collect();
+            self.link(&mut commit, head, marks.as_ref());
             let time = context.clock.wall().max(parent.map(|it| it.time).unwrap_or_default());
             // Readers choose by time, so a deposed writer must not store a commit with a later one.
             self.state.swap(catalog.registry(), None).await?;
