@@ -21,10 +21,11 @@ use crate::credentials::generate_credential;
 use crate::entries::{CredentialEntry, Entry};
 use crate::named_keys::is_named_key_id;
 use crate::root::ROOT_OWNER_ID;
-use crate::settings::policy::{IdentityPolicy, Policy};
+use crate::settings::policy::IdentityPolicy;
 
 use super::account::{AccessKey, Account, IdentityKind};
 use super::storage::{decode, encode, is_account_row};
+use super::withheld_rights::UsedValues;
 
 /// Returns the identities that an entry stores, if it is the readable row of an account.
 pub(crate) fn account_in(entry: &Entry) -> Option<Account> {
@@ -34,15 +35,15 @@ pub(crate) fn account_in(entry: &Entry) -> Option<Account> {
     }
 }
 
-/// Returns the text of the bucket policy or of the trust policies in an entry, if it has conditions.
-fn resource_policies(entry: &Entry) -> String {
-    let account = account_in(entry);
-    let roles = account.iter().flat_map(|it| it.identities(IdentityKind::Role));
-    let mut texts = Vec::from_iter(roles.filter_map(|it| Some(it.role.as_ref()?.trust.text())));
-    if let Entry::Bucket(bucket) = entry {
-        texts.extend(bucket.settings.policy.iter().map(Policy::text));
+fn values_used_by<'a>(entries: impl Iterator<Item = &'a Entry>) -> UsedValues {
+    let mut used = UsedValues::default();
+    for entry in entries {
+        account_in(entry).iter().for_each(|it| used.add_account(it));
+        if let Entry::Bucket(bucket) = entry {
+            bucket.settings.policy.iter().for_each(|it| used.add_policy(it.text()));
+        }
     }
-    texts.into_iter().filter(|it| it.contains("Condition")).collect()
+    used
 }
 
 /// The access that a restore does not bring back, as one sentence for each change.
@@ -64,8 +65,7 @@ pub fn withhold_later_revocations(
     entropy: &dyn Entropy,
 ) -> Withheld {
     let (mut rows, mut owners, mut notes) = (BTreeMap::new(), BTreeSet::new(), Vec::new());
-    let shared =
-        String::from_iter(entries.iter().chain(later).map(resource_policies)).to_ascii_lowercase();
+    let used = values_used_by(entries.iter().chain(later));
     let mut narrowed = withhold_bucket_access(entries, later);
     for entry in later {
         let Entry::Credential(row) = entry else { continue };
@@ -97,8 +97,7 @@ pub fn withhold_later_revocations(
         let newer = newer.filter(|_| exists).and_then(|it| decode(&it.secret).ok());
         let newer = newer.unwrap_or_else(|| Account::new(account.owner.clone()));
         account.revision = account.revision.saturating_add(1);
-        let (rights, revoked) =
-            (account.withhold_rights(&newer, &shared), account.withhold(&newer));
+        let (rights, revoked) = (account.withhold_rights(&newer, used), account.withhold(&newer));
         if revoked.is_empty() && rights.is_empty() {
             return true;
         }

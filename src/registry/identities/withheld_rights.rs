@@ -18,6 +18,30 @@ fn statements(policies: &[IdentityPolicy]) -> Statements {
     Statements::of(policies.iter().map(IdentityPolicy::text))
 }
 
+/// The values of identities that some policy reads.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct UsedValues {
+    tags: bool,
+    groups: bool,
+}
+
+impl UsedValues {
+    pub(super) fn add_policy(&mut self, text: &str) {
+        let text = text.to_ascii_lowercase();
+        self.tags |= text.contains("principaltag") || text.contains("resourcetag");
+        self.groups |= text.contains(GROUPS_KEY);
+    }
+
+    pub(super) fn add_account(&mut self, account: &Account) {
+        account.custom_policies().for_each(|it| self.add_policy(it.document().text()));
+        account.keys().flat_map(|it| &it.policy).for_each(|it| self.add_policy(it.text()));
+        for holder in IdentityKind::ALL.into_iter().flat_map(|kind| account.identities(kind)) {
+            holder.inline.values().for_each(|it| self.add_policy(it.document.text()));
+            holder.role.iter().for_each(|it| self.add_policy(it.trust.text()));
+        }
+    }
+}
+
 impl Account {
     /// Returns the policies of an identity and of its groups, whether or not those are disabled.
     fn policies_of(&self, identity: &Identity) -> Vec<IdentityPolicy> {
@@ -65,7 +89,7 @@ impl Account {
         &self,
         own: &Identity,
         (later, newer): (&Self, Option<&Identity>),
-        shared: &str,
+        used: UsedValues,
     ) -> Identity {
         let allowed = statements(&newer.map(|it| later.policies_of(it)).unwrap_or_default());
         let stays = |it: &IdentityPolicy| {
@@ -89,14 +113,9 @@ impl Account {
         }
         // The members of a group are judged one by one.
         let Some(newer) = newer.filter(|_| own.kind != IdentityKind::Group) else { return left };
-        let both = [self.policies_of(own), later.policies_of(newer)].concat();
-        let reads = |key: &str| {
-            shared.contains(key)
-                || both.iter().any(|it| it.text().to_ascii_lowercase().contains(key))
-        };
-        // A condition can allow or deny by such a value, so neither the earlier nor the later one is safe.
-        let is_conditional = (own.tags != newer.tags && reads("principaltag"))
-            || (own.groups != newer.groups && reads(GROUPS_KEY));
+        // A policy can allow or deny by such a value, so neither the earlier nor the later one is safe.
+        let is_conditional =
+            (own.tags != newer.tags && used.tags) || (own.groups != newer.groups && used.groups);
         if is_conditional || self.has_more(&left, (later, newer)) {
             (left.is_disabled, left.sessions_from) = (true, self.revision);
         }
@@ -129,8 +148,8 @@ impl Account {
     }
 
     /// Takes away what `later` has taken away, and describes each change. Users and roles that are disabled
-    /// or deleted stay as they are. `shared` is the lowercase text of all bucket policies and trust policies.
-    pub(super) fn withhold_rights(&mut self, later: &Self, shared: &str) -> Vec<String> {
+    /// or deleted stay as they are.
+    pub(super) fn withhold_rights(&mut self, later: &Self, used: UsedValues) -> Vec<String> {
         let (number, mut subjects) = (self.number(), self.withhold_policies(later));
         subjects.extend(self.withhold_providers(later));
         let mut notes = Vec::from_iter(
@@ -143,7 +162,7 @@ impl Account {
             let mut table = self.table(kind).clone();
             for own in table.values_mut().filter(|it| !it.is_disabled) {
                 let newer = newer.get(&own.id).copied();
-                let left = self.left_of(own, (later, newer), shared);
+                let left = self.left_of(own, (later, newer), used);
                 if left == **own
                     || (kind != IdentityKind::Group && newer.is_none_or(|it| it.is_disabled))
                 {
@@ -168,8 +187,8 @@ mod tests {
 
     use quorate_base::env::{OsEntropy, UnixMillis};
 
-    use super::{Account, IdentityKind, IdentityPolicy, PolicyId};
-    use crate::identities::{AccountEdit, RoleSettings};
+    use super::{Account, IdentityKind, IdentityPolicy, PolicyId, UsedValues};
+    use crate::identities::{AccountEdit, NewAccessKey, RoleSettings};
     use crate::settings::policy::TrustPolicy;
 
     const USER: IdentityKind = IdentityKind::User;
@@ -224,7 +243,7 @@ mod tests {
         edit.create_role("open", "/", trusting("*")).unwrap();
         edit.create_provider("https://id.example.com", vec!["app".to_owned()], Vec::new()).unwrap();
         let mut account = edit.account.clone();
-        assert_eq!(account.withhold_rights(&edit.account, ""), [""; 0]);
+        assert_eq!(account.withhold_rights(&edit.account, UsedValues::default()), [""; 0]);
         edit.put_inline_policy(USER, "denied", "own", policy("Deny", &both[..1])).unwrap();
         edit.detach_policy(USER, "detached", &kept).unwrap();
         edit.delete_inline_policy(USER, "promoted", "own").unwrap();
@@ -234,7 +253,7 @@ mod tests {
         edit.set_role_settings("open", trusting("arn:aws:iam::123456789012:root")).unwrap();
         edit.delete_provider("id.example.com").unwrap();
 
-        let notes = account.withhold_rights(&edit.account, "");
+        let notes = account.withhold_rights(&edit.account, UsedValues::default());
 
         let (nothing, reads) = (Some(Vec::new()), Some(vec!["Get"]));
         assert_eq!(
@@ -256,7 +275,7 @@ mod tests {
         let mut account = edit.account.clone();
         edit.put_policy("readwrite", policy("Allow", &["s3:PutObject"])).unwrap();
 
-        account.withhold_rights(&edit.account, "");
+        account.withhold_rights(&edit.account, UsedValues::default());
 
         let document = account.policy_by_name("readwrite").unwrap().document();
         assert_eq!(document, IdentityPolicy::denying_everything());
@@ -281,11 +300,31 @@ mod tests {
         edit.set_tags(USER, "untagged", <_>::default()).unwrap();
 
         let mut unread = account.clone();
-        unread.withhold_rights(&edit.account, "");
-        account.withhold_rights(&edit.account, "aws:principaltag/team");
+        unread.withhold_rights(&edit.account, UsedValues::default());
+        account.withhold_rights(&edit.account, UsedValues { tags: true, groups: false });
 
         let [joined, left, untagged] = users.map(|it| account.identity(USER, it).unwrap());
         assert_eq!([joined, left, untagged].map(|it| it.is_disabled), [true, false, true]);
         assert!(left.groups.is_empty() && !unread.identity(USER, "untagged").unwrap().is_disabled);
+    }
+
+    #[test]
+    fn a_tag_counts_wherever_a_policy_reads_it() {
+        let entropy = OsEntropy::new();
+        let mut edit = AccountEdit::trial(UnixMillis(1), &entropy);
+        let condition = json!({"StringEquals": {"aws:PrincipalTag/state": "away"}});
+        let statement =
+            json!({"Effect": "Deny", "Action": "*", "Resource": "*", "Condition": condition});
+        let text = json!({"Version": "2012-10-17", "Statement": [statement]}).to_string();
+        edit.create_user("ann", "/").unwrap();
+        let (user, policy) = (Some("ann".to_owned()), Some(IdentityPolicy::parse(&text).unwrap()));
+        edit.create_key(NewAccessKey { user, policy, ..<_>::default() }).unwrap();
+        let mut used = [UsedValues::default(); 3];
+
+        used[0].add_account(&edit.account);
+        used[1].add_policy("arn:aws:s3:::b/${aws:PrincipalTag/team}/*");
+        used[2].add_policy("iam:ResourceTag/env");
+
+        assert_eq!(used, [UsedValues { tags: true, groups: false }; 3]);
     }
 }

@@ -139,7 +139,7 @@ pub struct Commit {
     /// The slots that only the parent has, each with the time before which the parent has every change.
     #[serde(default)]
     pub(crate) dropped: Vec<(u32, UnixMillis)>,
-    /// The latest deletions within the retention, oldest first.
+    /// The latest deletions, oldest first. The provider can keep their commits beyond the retention.
     #[serde(default)]
     pub(crate) deleted: Vec<DeletedBucket>,
     pub(crate) next_slot: u32,
@@ -162,12 +162,8 @@ impl Commit {
         self.runs.iter().map(|it| &it.table).chain(&self.manifest).cloned().collect()
     }
 
-    /// Lists the buckets of the parent that are `gone`, and forgets the deletions before the commit number `floor`.
-    pub(crate) fn note_deletions<'a>(
-        &mut self,
-        gone: impl Iterator<Item = &'a ArchivedBucket>,
-        floor: u64,
-    ) {
+    /// Lists the buckets of the parent that are `gone`.
+    pub(crate) fn note_deletions<'a>(&mut self, gone: impl Iterator<Item = &'a ArchivedBucket>) {
         let Some(parent) = &self.parent else { return };
         for ArchivedBucket { slot, name, .. } in gone {
             if self.deleted.iter().all(|it| it.slot != *slot) {
@@ -178,8 +174,6 @@ impl Commit {
                 });
             }
         }
-        self.deleted
-            .retain(|it| CommitName::parse(&it.commit).is_some_and(|it| it.sequence >= floor));
         self.deleted.drain(..self.deleted.len().saturating_sub(DELETED_MAX));
     }
 
@@ -194,7 +188,7 @@ mod tests {
     use super::{ArchivedBucket, BucketId, Commit, CommitName};
 
     #[test]
-    fn a_deletion_names_the_last_commit_with_the_settings_until_that_expires() {
+    fn a_deletion_names_the_last_commit_with_the_settings() {
         let path = |sequence: u64| format!("archive/commits/l/{sequence:012}-0000000000009-d");
         let (items, bytes, scan, has_gaps, problem, saved_until, parent_until) = <_>::default();
         let (slot, id, name) = (0, BucketId::from_bytes([1; 16]), "b".to_owned());
@@ -215,12 +209,10 @@ mod tests {
         // A bucket that is deleted during a round keeps its slot for one more commit.
         for parent in [4, 5] {
             commit.parent = Some(path(parent));
-            commit.note_deletions([&gone].into_iter(), 4);
+            commit.note_deletions([&gone].into_iter());
         }
 
         assert_eq!(Vec::from_iter(commit.deleted.iter().map(|it| it.commit.clone())), [path(4)]);
-        commit.note_deletions([].into_iter(), 5);
-        assert_eq!(commit.deleted, []);
     }
 
     #[test]

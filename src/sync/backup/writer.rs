@@ -232,7 +232,7 @@ impl Occasion<'_> {
     async fn describe(
         &self,
         packer: &mut Packer,
-        (commit, next): (&mut Commit, &mut ArchiveState),
+        (head, commit, next): (&Commit, &mut Commit, &mut ArchiveState),
         rows: &[Row],
     ) -> Result<(), ArchiveError> {
         let mut run = RunWriter::default();
@@ -251,6 +251,11 @@ impl Occasion<'_> {
             commit.parent_settings_until = self.settings_since.or(since).unwrap_or(now);
             next.settings.0.clone_from(&draft.digest);
             let (manifest, omitted) = draft.encode(self.catalog().registry(), self.plan)?;
+            // A bucket that is deleted during the uploads is still in this manifest.
+            let registry = self.catalog().registry();
+            commit.note_deletions(
+                head.buckets.iter().filter(|it| registry.bucket_by_id(it.id).is_none()),
+            );
             (commit.manifest, next.omitted) =
                 (Some(packer.add(manifest.into(), None).await?), omitted);
         }
@@ -258,14 +263,11 @@ impl Occasion<'_> {
         packer.finish().await
     }
 
-    /// Makes `commit`, whose settings have been read, the successor of `head`.
+    /// Makes `commit` the successor of `head`.
     fn link(&self, commit: &mut Commit, head: &Commit, marks: Option<&Collection>) {
         commit.parent.clone_from(&self.state.head);
         commit.collected = marks.map_or(head.collected, |it| it.time);
         commit.dropped = marks.map(|it| it.dropped_between(head, commit)).unwrap_or_default();
-        let is_gone =
-            |it: &&ArchivedBucket| self.catalog().registry().bucket_by_id(it.id).is_none();
-        commit.note_deletions(head.buckets.iter().filter(is_gone), self.state.floor);
     }
 
     /// Queues all work of this round besides the marks. Returns whether the provider has lost runs.
@@ -354,8 +356,8 @@ impl Occasion<'_> {
             } else {
                 self.compact(&mut lists, &mut commit).await?;
             }
-            self.describe(&mut lists, (&mut commit, &mut next), &rows).await?;
             self.link(&mut commit, head, marks.as_ref());
+            self.describe(&mut lists, (head, &mut commit, &mut next), &rows).await?;
             let time = context.clock.wall().max(parent.map(|it| it.time).unwrap_or_default());
             // Readers choose by time, so a deposed writer must not store a commit with a later one.
             self.state.swap(catalog.registry(), None).await?;
