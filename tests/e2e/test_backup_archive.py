@@ -235,7 +235,8 @@ def test_a_stored_archive_of_format_1_is_restored(archive: Archive, new_node: Ne
 
     key = ("ARCHIVEFIXTURE", "the secret of the fixture")
     s3, at = new.s3(key), {"Bucket": "kept", "Key": "report"}
-    newest, oldest = (s3.get_object(**at, VersionId=it) for name, it in versions(s3, "kept") if name == "report")
+    listed = s3.list_object_versions(Bucket="kept")["Versions"]
+    newest, oldest = (s3.get_object(**at, VersionId=it["VersionId"]) for it in listed)
     assert (oldest["Body"].read(), oldest["ObjectLockLegalHoldStatus"]) == (b"old", "ON")
     assert (newest["Body"].read(), newest["ServerSideEncryption"]) == (b"new" * MIB, "AES256")
     assert s3.get_object_tagging(**at)["TagSet"] == [{"Key": "city", "Value": "Zürich"}]

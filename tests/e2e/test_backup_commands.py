@@ -112,8 +112,8 @@ def test_a_bucket_with_an_exact_copy_keeps_what_the_copy_lacks(clusters: Cluster
     assert "--copies off" in clusters.run(node, "setup")
     good, before = stored(node, node.cluster.key, "photos"), clusters.proven_second(node)
     # The lifecycle rule of the copy does this once the retention has passed.
-    oldest = [it for it in versions(s3, "photos") if it[0] == "shared"][-1]
-    clusters.backup.s3().delete_object(**at, VersionId=oldest[1])
+    oldest = s3.list_object_versions(**BUCKET, Prefix="shared")["Versions"][-1]
+    clusters.backup.s3().delete_object(**at, VersionId=oldest["VersionId"])
     s3.delete_object(**BUCKET, Key="key-1")
 
     clusters.run(node, "restore", "photos", "--as", "again", "--to", before)
