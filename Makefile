@@ -24,6 +24,7 @@ KV_ARGS ?=
 YCSB_ARGS ?=
 REPORT_ARGS ?=
 SERVER_ARGS ?=
+OPERATIONS_ARGS ?=
 SUSTAINED_ARGS ?=
 METADATA_ARGS ?=
 PLACEMENT_ARGS ?=
@@ -50,7 +51,7 @@ CLUSTER := scripts/local-cluster.sh
 	cluster cluster-stop cluster-clean cluster-status node-new node-stop node-kill node-start \
 	sites sites-stop sites-clean site-kill site-start \
 	bench benchmarks benchmark-ageing benchmark-kept benchmark-outage benchmark-repair benchmark-scale benchmark-strain \
-	benchmark-backup benchmark-cassandra benchmark-events benchmark-kv benchmark-large-node benchmark-metadata benchmark-placement benchmark-report benchmark-sustained benchmark-tenants \
+	benchmark-backup benchmark-cassandra benchmark-events benchmark-kv benchmark-large-node benchmark-metadata benchmark-operations benchmark-placement benchmark-report benchmark-sustained benchmark-tenants \
 	benchmark-compression benchmark-server e2e soak upgrade-test install-test simulation simulation-fixed mutations fuzz fuzz-guided \
 	fault-deps jepsen jepsen-slice package package-test image-test release-test advisories
 
@@ -180,6 +181,10 @@ benchmark-sustained: $(if $(PROGRAM),,release) fault-deps ## Run only the sustai
 
 benchmark-server: $(if $(PROGRAM),,release) fault-deps ## Compare one server with 4 and 12 disks with MinIO
 	benchmarks/one_server.py --program "$(MEASURED)" $(SERVER_ARGS)
+
+benchmark-operations: $(if $(PROGRAM),,release) fault-deps ## Compare each S3 operation with MinIO on one server (OPERATIONS_ARGS="--clients 1 --only List")
+	tests/e2e/install.sh base
+	"$${XDG_CACHE_HOME:-$$HOME/.cache}/quorate/e2e-venv/bin/python" benchmarks/operations.py --program "$(MEASURED)" $(OPERATIONS_ARGS)
 
 benchmark-ageing: release fault-deps ## Compare a new store with one that holds ten million objects after an hour of overwrites
 	benchmarks/ageing-benchmark.py
