@@ -365,6 +365,25 @@ def test_access_that_was_taken_away_later_returns_only_on_request(archive: Archi
 
 
 @pytest.mark.lengthy
+def test_a_bucket_whose_later_settings_are_unknown_returns_private(archive: Archive, new_node: NewNode) -> None:
+    old, new, public = archive.production, new_node(), allow("s3:GetObject", "arn:aws:s3:::photos/*")
+    old.s3().create_bucket(Bucket="other")
+    old.s3().put_bucket_policy(**PHOTOS, Policy=policy({**public, "Principal": "*"}))
+    archive.run(old, "setup")
+    before = archive.proven_second(old)
+    old.s3().delete_bucket_policy(**PHOTOS)
+    archive.save(old)
+    old.kill()
+    archive.run(new, "restore", "other", "--account", new.cluster.key[0], "--to", before)
+    archive.run(new, "setup", "--replace")
+
+    output = archive.run(new, "restore", "photos", "--account", new.cluster.key[0], "--to", before, code=3)
+
+    assert "shared with nobody" in output and contents(new.s3(), "photos") == GOOD
+    assert attempt(new.s3().get_bucket_policy, **PHOTOS) == {"Error": 404}
+
+
+@pytest.mark.lengthy
 def test_a_provider_that_hangs_is_reported(archive: Archive) -> None:
     node, released = archive.production, threading.Event()
     archive.run(node, "setup")

@@ -269,12 +269,9 @@ impl RestoreArgs {
             }
         };
         let is_wanted = |name: &str| self.bucket.as_ref().is_none_or(|it| it == name);
-        let (last_commits, is_whole) = match snapshot.as_ref().zip(later.as_ref()) {
-            Some(both) => history.before_deletions(both, &is_wanted).await?,
-            None => (BTreeMap::new(), true),
-        };
-        let doubt =
-            doubt.or((!is_whole).then(|| "some deletions of buckets are unknown".to_owned()));
+        let both = later.as_ref().zip(snapshot.as_ref());
+        let last_commits =
+            both.map(|(later, it)| later.deletions_since(it, &is_wanted)).unwrap_or_default();
         let cut = cut.or(snapshot.as_ref().map(|it| prompt_cut(it.name.time.0 / 1_000)));
         let cut =
             cut.context("the backup has no archive; for one of version 0.4.0, --to needs a time")?;

@@ -120,21 +120,50 @@ fn withhold_access(entry: &mut BucketEntry, later: &BucketSettings) {
     settings.logging.take_if(|it| later.logging.as_ref() != Some(it));
 }
 
-/// Takes the access from the buckets in `entries` that they no longer give in `later`, and describes each change.
-/// A restore gives a bucket another date, so a later one with the same name and owner counts as the same.
-pub fn withhold_bucket_access(entries: &mut [Entry], later: &[Entry]) -> Vec<String> {
-    let (mut buckets, mut notes) = (BTreeMap::new(), Vec::new());
-    for entry in later {
-        if let Entry::Bucket(it) = entry {
-            buckets.insert(&it.name, it);
+/// Buckets by name. Each name can have belonged to several.
+struct LaterBuckets<'a>(BTreeMap<&'a str, Vec<&'a BucketEntry>>);
+
+impl<'a> LaterBuckets<'a> {
+    fn of(entries: &'a [Entry]) -> Self {
+        let mut buckets = BTreeMap::<_, Vec<_>>::new();
+        for entry in entries {
+            if let Entry::Bucket(it) = entry {
+                buckets.entry(it.name.as_str()).or_default().push(&**it);
+            }
+        }
+        Self(buckets)
+    }
+
+    /// Returns the later form of a bucket. A restore changes its date, so one with the same owner counts too.
+    fn find(&self, bucket: &BucketEntry) -> Option<&'a BucketEntry> {
+        let mut namesakes = self.0.get(bucket.name.as_str())?.iter().copied();
+        namesakes.find(|it| it.created == bucket.created || it.owner == bucket.owner)
+    }
+}
+
+/// Takes all shared access from the buckets in `entries` that `later` lacks, and describes each of them.
+pub fn close_unseen_buckets(entries: &mut [Entry], later: &[Entry]) -> Vec<String> {
+    let (buckets, mut notes) = (LaterBuckets::of(later), Vec::new());
+    for entry in entries {
+        let Entry::Bucket(entry) = entry else { continue };
+        if buckets.find(entry).is_none() {
+            withhold_access(entry, &BucketSettings::default());
+            notes.push(format!(
+                "the last settings of bucket {} are unknown, so it is shared with nobody",
+                entry.name
+            ));
         }
     }
+    notes
+}
+
+/// Takes the access from the buckets in `entries` that they no longer give in `later`, and describes each change.
+pub fn withhold_bucket_access(entries: &mut [Entry], later: &[Entry]) -> Vec<String> {
+    let (buckets, mut notes) = (LaterBuckets::of(later), Vec::new());
     for entry in entries {
         let Entry::Bucket(entry) = entry else { continue };
         let (name, before) = (entry.name.clone(), entry.settings.clone());
-        let newer =
-            buckets.get(&name).filter(|it| it.created == entry.created || it.owner == entry.owner);
-        let Some(newer) = newer else { continue };
+        let Some(newer) = buckets.find(entry) else { continue };
         withhold_access(entry, &newer.settings);
         if entry.settings != before {
             notes.push(format!("bucket {name} lost grants, public access or recipients later"));

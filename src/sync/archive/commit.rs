@@ -15,7 +15,7 @@ use super::item::Item;
 pub(super) const COMMITS: &str = "archive/commits/";
 
 /// The number of deleted buckets that a commit lists.
-pub(super) const DELETED_MAX: usize = 2_000;
+const DELETED_MAX: usize = 2_000;
 
 /// The parts of a commit's path. Names sort by lineage and then by time.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

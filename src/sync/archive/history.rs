@@ -12,7 +12,7 @@ use quorate_network::client::s3::S3Client;
 use quorate_registry::ExportKey;
 
 use super::cipher::ArchiveKey;
-use super::commit::{ArchivedBucket, COMMITS, Commit, CommitName, DELETED_MAX};
+use super::commit::{ArchivedBucket, COMMITS, Commit, CommitName};
 use super::error::ArchiveError;
 use super::provider::{Provider, list_current, list_versions};
 
@@ -159,36 +159,6 @@ impl History {
         failures.into_iter().next().map_or(Ok(None), |it| Err(it.1))
     }
 
-    /// Returns the paths of the last commits with the buckets that were deleted after `snapshot`, each with the names
-    /// that `is_wanted` selects, and whether those are all. `later` is the last commit of any lineage.
-    ///
-    /// # Errors
-    /// Returns an error if the provider cannot be reached.
-    #[boxed]
-    pub async fn before_deletions(
-        &self,
-        (snapshot, later): (&Snapshot, &Snapshot),
-        is_wanted: &(dyn Fn(&str) -> bool + Sync),
-    ) -> Result<(BTreeMap<String, Vec<String>>, bool), ArchiveError> {
-        let (mut lists, mut is_whole) = (vec![later.commit.deleted.clone()], true);
-        let last = self.names().rfind(|it| it.lineage == snapshot.name.lineage);
-        if let Some(last) = last.filter(|it| it.lineage != later.name.lineage) {
-            match snapshot.provider.commit(last).await {
-                Ok(commit) => lists.push(commit.deleted),
-                Err(error) if error.is_transient() => return Err(error),
-                Err(_) => is_whole = false,
-            }
-        }
-        let mut found = BTreeMap::<_, Vec<_>>::new();
-        for mut list in lists {
-            list.retain(|it| CommitName::parse(&it.commit).is_some_and(|it| it > snapshot.name));
-            is_whole &= list.len() < DELETED_MAX;
-            list.retain(|it| is_wanted(&it.name) && snapshot.commit.bucket(&it.name).is_some());
-            list.into_iter().for_each(|it| found.entry(it.commit).or_default().push(it.name));
-        }
-        Ok((found, is_whole))
-    }
-
     /// Returns a sign that `chosen` is not the last honest commit within `cut`.
     fn doubt(&self, chosen: &CommitName, cut: Cut) -> Option<String> {
         let mut later = self.commits.range(chosen..).map(|it| it.0).filter(|it| *it != chosen);
@@ -232,6 +202,24 @@ impl History {
 }
 
 impl Snapshot {
+    /// Returns the paths of the last commits with the buckets that were deleted between `earlier` and this commit,
+    /// each with the names that `is_wanted` selects.
+    #[must_use]
+    pub fn deletions_since(
+        &self,
+        earlier: &Self,
+        is_wanted: &dyn Fn(&str) -> bool,
+    ) -> BTreeMap<String, Vec<String>> {
+        let mut found = BTreeMap::<_, Vec<_>>::new();
+        for it in &self.commit.deleted {
+            let is_later = CommitName::parse(&it.commit).is_some_and(|it| it >= earlier.name);
+            if is_later && is_wanted(&it.name) && earlier.commit.bucket(&it.name).is_some() {
+                found.entry(it.commit.clone()).or_default().push(it.name.clone());
+            }
+        }
+        found
+    }
+
     /// Returns the time before which the commit is known to have every change of `bucket`.
     #[must_use]
     pub fn bucket_until(&self, bucket: &ArchivedBucket) -> UnixMillis {

@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use quorate_macros::boxed;
 use quorate_registry::backup::{
-    Withheld, denials_of_bucket, forget_copy, pause_expiry, rename_bucket, withhold_bucket_access,
-    withhold_later_revocations,
+    Withheld, close_unseen_buckets, denials_of_bucket, forget_copy, pause_expiry, rename_bucket,
+    withhold_bucket_access, withhold_later_revocations,
 };
 use quorate_registry::identities::Secret;
 use quorate_registry::settings::SettingsChange;
@@ -242,22 +242,31 @@ impl RestoreBackupRequest {
         };
         let (mut wanted, mut doubt) =
             (Vec::from_iter(source.entries.extract_if(.., is_wanted)), None);
-        let deleted = self.last_commits.iter().map(|it| (it.0, Some(it.1)));
-        for (commit, names) in self.later_commit.iter().map(|it| (it, None)).chain(deleted) {
+        // The last policies of deleted buckets come first, because they may read the tags of identities.
+        let (deleted, mut seen) =
+            (self.last_commits.iter().map(|it| (it.0, Some(it.1))), Vec::new());
+        for (commit, names) in deleted.chain(self.later_commit.iter().map(|it| (it, None))) {
             // An attacker may have written that commit, and must not be able to prevent the restore.
             match (self.open(replicator, commit).await, names) {
                 (Ok(it), None) => {
-                    withheld = withhold_later_revocations(&mut wanted, &it.entries, entropy)
+                    let found = withhold_later_revocations(&mut wanted, &it.entries, entropy);
+                    withheld.revoked = found.revoked;
+                    withheld.narrowed.extend(found.narrowed);
+                    seen.extend(it.entries);
                 }
                 (Ok(Source { mut entries, .. }), Some(names)) => {
                     entries.retain(|it| matches!(it, Entry::Bucket(it) if names.contains(&it.name.to_string())));
                     withheld.narrowed.extend(withhold_bucket_access(&mut wanted, &entries));
+                    seen.extend(entries);
                 }
                 (Err(error), _) if error.is_transient() => return Err(error),
                 (Err(error), _) => {
                     doubt = Some(format!("access that was revoked later may return: {error}"))
                 }
             }
+        }
+        if self.later_commit.is_some() {
+            withheld.narrowed.extend(close_unseen_buckets(&mut wanted, &seen));
         }
         withheld.narrowed.extend(registry.withhold_local_revocations(&mut wanted));
         withheld.narrowed.dedup();
