@@ -20,6 +20,7 @@ from typing import Any
 import boto3
 import botocore.config
 
+import chart
 import contenders
 import pages
 import rivals
@@ -58,12 +59,12 @@ class Store:
                 return
 
     def measure(self, request: Request, count: int) -> float:
-        """Returns the CPU time of one request, in seconds."""
+        """Returns the CPU time of one request, in microseconds."""
         self.await_quiet()
         before = self.cpu_seconds()
         self.send(request, count, self.clients)
         self.await_quiet()
-        return (self.cpu_seconds() - before) / count
+        return (self.cpu_seconds() - before) * 1e6 / count
 
     def put(self, bucket: str, key: str, size: int, **options: str) -> Request:
         """Returns a request that writes the key `key`, in which `{}` stands for the request's number."""
@@ -170,10 +171,6 @@ def started(program: str, port: int, disks: int, clients: int) -> Iterator[Store
         yield Store(s3, with_children(run.pids), clients)
 
 
-def cell(seconds: float) -> str:
-    return f"{seconds * 1e6:,.0f} µs" if seconds < 0.01 else f"{seconds * 1e3:,.1f} ms"
-
-
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--program", type=Path, default=contenders.BUILT, help="path of the quorate binary")
@@ -193,7 +190,7 @@ def main() -> None:
         for (name, row), other in zip(rows(ours).items(), rows(theirs).values(), strict=True):
             if re.search(options.only, name):
                 own, rival = ours.measure(*row), theirs.measure(*other)
-                print(f"| {name} | {cell(own)} | {cell(rival)} | {rival / own:.2f} |", flush=True)
+                print(f"| {name} | {chart.duration(own)} | {chart.duration(rival)} | {rival / own:.2f} |", flush=True)
 
 
 if __name__ == "__main__":
