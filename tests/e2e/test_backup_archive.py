@@ -379,7 +379,7 @@ def test_a_bucket_whose_later_settings_are_unknown_returns_private(archive: Arch
 
     output = archive.run(new, "restore", "photos", "--account", new.cluster.key[0], "--to", before, code=3)
 
-    assert "shared with nobody" in output and contents(new.s3(), "photos") == GOOD
+    assert "Allow statements are removed" in output and contents(new.s3(), "photos") == GOOD
     assert attempt(new.s3().get_bucket_policy, **PHOTOS) == {"Error": 404}
 
 

@@ -149,7 +149,7 @@ pub fn close_unseen_buckets(entries: &mut [Entry], later: &[Entry]) -> Vec<Strin
         if buckets.find(entry).is_none() {
             withhold_access(entry, &BucketSettings::default());
             notes.push(format!(
-                "the last settings of bucket {} are unknown, so it is shared with nobody",
+                "the last settings of bucket {} are unknown, so its grants and Allow statements are removed",
                 entry.name
             ));
         }
