@@ -285,6 +285,9 @@ def test_a_backup_without_a_manifest_is_restored_and_continued(clusters: Cluster
     replicate(node.s3(), "photos", rule(arn, ExistingObjectReplication=ENABLED))
     catch_up(node, "photos")
     leaked = node.cluster.create_key("leaked")
+    node.s3().create_bucket(Bucket="gallery")
+    public = {**allow("s3:GetObject", "arn:aws:s3:::gallery/*"), "Principal": "*"}
+    node.s3().put_bucket_policy(Bucket="gallery", Policy=policy(public))
     node.cli("cluster", "export", "--passphrase-file", str(clusters.folder / "passphrase"), str(export))
     source, shape = json.loads(export.read_text())["cluster_id"], {"kv": "strong", "has_lock": False}
     coverage = {"source": source, "shape": shape, "since": 1, "retention_days": 9, "is_filled": True}
@@ -294,6 +297,8 @@ def test_a_backup_without_a_manifest_is_restored_and_continued(clusters: Cluster
     node.s3().delete_bucket_replication(**BUCKET)
 
     node.cli("key", "delete", leaked[0], "--force")
+    node.s3().delete_bucket_policy(Bucket="gallery")
+    node.s3().delete_bucket(Bucket="gallery")
     assert " 9d " in clusters.run(node, "setup")
     clusters.attack()
     new = new_cluster(1).nodes[0]
@@ -302,6 +307,8 @@ def test_a_backup_without_a_manifest_is_restored_and_continued(clusters: Cluster
     # By its record, the copy is older than its retention.
     assert "Withheld" in output and "may lack its older versions" in output
     assert attempt(new.s3(leaked).list_buckets) == {"Error": 403}
+    assert attempt(new.s3(node.cluster.key).get_bucket_policy, Bucket="gallery") == {"Error": 404}
+    assert "last settings of bucket gallery are unknown" in output
     assert contents(new.s3(node.cluster.key), "photos") == GOOD and entries(new, node.cluster.key, "photos") == good
 
 

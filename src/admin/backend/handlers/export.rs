@@ -1,6 +1,6 @@
 //! The handlers for the export and import of buckets, settings, identities and keys.
 
-use quorate_registry::backup::{Withheld, withhold_later_revocations};
+use quorate_registry::backup::{Withheld, close_unseen_buckets, withhold_later_revocations};
 use quorate_registry::{ExportError, ExportFile};
 
 use super::sites::registry_error;
@@ -46,8 +46,10 @@ async fn import(Call { control, input, .. }: Call<0, RestoreRequest>) -> ApiResu
     if let Some(later) = later {
         let later =
             registry.open_export(&later, passphrase.as_deref(), other_secret.as_ref()).await;
-        let entropy = &*control.node.coordinator.context().entropy;
-        withheld = withhold_later_revocations(&mut entries, &later.map_err(export_error)?, entropy);
+        let (later, entropy) =
+            (later.map_err(export_error)?, &control.node.coordinator.context().entropy);
+        withheld = withhold_later_revocations(&mut entries, &later, &**entropy);
+        withheld.narrowed.extend(close_unseen_buckets(&mut entries, &later));
     }
     // A dry run revives nothing, so it also works while the principal is unreachable.
     let plan = match dry_run {
