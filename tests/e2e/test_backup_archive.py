@@ -384,6 +384,33 @@ def test_a_bucket_whose_later_settings_are_unknown_returns_private(archive: Arch
 
 
 @pytest.mark.lengthy
+def test_a_bucket_that_was_deleted_twice_returns_with_its_last_restrictions(archive: Archive) -> None:
+    old, public = archive.production, {**allow("s3:GetObject", "arn:aws:s3:::photos/*"), "Principal": "*"}
+    old.s3().create_bucket(Bucket="other")
+    old.s3().put_bucket_policy(**PHOTOS, Policy=policy(public))
+    archive.run(old, "setup")
+    before = archive.proven_second(old)
+
+    def delete() -> None:
+        for name in GOOD:
+            old.s3().delete_object(**PHOTOS, Key=name)
+        old.s3().delete_bucket(**PHOTOS)
+        archive.save(old)
+
+    delete()
+    archive.run(old, "restore", "photos", "--to", before)
+    archive.save(old)
+    old.cli("backup", "stop")
+    archive.run(old, "setup", "--bucket", "other")
+    old.s3().delete_bucket_policy(**PHOTOS)
+    archive.save(old)
+    delete()
+
+    assert "Withheld" in archive.run(old, "restore", "photos", "--to", before, code=3)
+    assert attempt(old.s3().get_bucket_policy, **PHOTOS) == {"Error": 404} and contents(old.s3(), "photos") == GOOD
+
+
+@pytest.mark.lengthy
 def test_a_provider_that_hangs_is_reported(archive: Archive) -> None:
     node, released = archive.production, threading.Event()
     archive.run(node, "setup")

@@ -1,5 +1,6 @@
 //! A *commit*, which is one saved state of a cluster, and its name. This module performs no I/O.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use bytes::Bytes;
@@ -142,6 +143,9 @@ pub struct Commit {
     /// The latest deletions, oldest first. The provider can keep their commits beyond the retention.
     #[serde(default)]
     pub(crate) deleted: Vec<DeletedBucket>,
+    /// The existing buckets that have the name of a deleted one, and may be its restored form.
+    #[serde(default)]
+    pub(crate) namesakes: Vec<(BucketId, String)>,
     pub(crate) next_slot: u32,
     /// The items that are not saved yet, by key.
     pub(crate) queue: Vec<(Bytes, Work)>,
@@ -175,6 +179,21 @@ impl Commit {
             }
         }
         self.deleted.drain(..self.deleted.len().saturating_sub(DELETED_MAX));
+    }
+
+    /// Lists the deletions of namesakes, which have no slot unless the plan covers them. `find` returns the
+    /// existing bucket with a name.
+    pub(crate) fn follow_namesakes(&mut self, find: &dyn Fn(&str) -> Option<BucketId>) {
+        let Some(parent) = &self.parent else { return };
+        for (_, name) in self.namesakes.iter().filter(|(id, name)| find(name) != Some(*id)) {
+            let last =
+                self.deleted.iter().rfind(|it| it.name == *name).filter(|it| it.commit != *parent);
+            self.deleted
+                .extend(last.map(|it| DeletedBucket { commit: parent.clone(), ..it.clone() }));
+        }
+        self.deleted.drain(..self.deleted.len().saturating_sub(DELETED_MAX));
+        let names = BTreeSet::from_iter(self.deleted.iter().map(|it| &it.name));
+        self.namesakes = names.into_iter().filter_map(|it| Some((find(it)?, it.clone()))).collect();
     }
 
     /// Returns the index of the bucket with this slot.
@@ -212,7 +231,16 @@ mod tests {
             commit.note_deletions([&gone].into_iter());
         }
 
-        assert_eq!(Vec::from_iter(commit.deleted.iter().map(|it| it.commit.clone())), [path(4)]);
+        let listed = |it: &Commit| Vec::from_iter(it.deleted.iter().map(|it| it.commit.clone()));
+        assert_eq!(listed(&commit), [path(4)]);
+
+        // It is restored outside the plan, and deleted again.
+        for (parent, restored) in [(6, Some(id)), (7, Some(id)), (8, None), (9, None)] {
+            commit.parent = Some(path(parent));
+            commit.follow_namesakes(&|_| restored);
+        }
+
+        assert_eq!(listed(&commit), [path(4), path(8)]);
     }
 
     #[test]

@@ -259,6 +259,7 @@ impl Occasion<'_> {
             (commit.manifest, next.omitted) =
                 (Some(packer.add(manifest.into(), None).await?), omitted);
         }
+        commit.follow_namesakes(&|name| Some(self.catalog().registry().bucket(name)?.id));
         next.settings.1 = now;
         packer.finish().await
     }
