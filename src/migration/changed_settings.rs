@@ -26,9 +26,6 @@ const EXTERNAL_SUBJECT: &str = "the rights of external identities";
 pub(super) const UNREADABLE_DIGEST: u32 = u32::MAX;
 /// The digest of a subject whose second copy has begun. It has changed, even if the source undoes its change.
 const COPYING_DIGEST: u32 = u32::MAX - 1;
-/// The digest of a new identity whose copy has begun. An identity with its name may be that copy, or belong to
-/// this cluster.
-const ADDING_DIGEST: u32 = u32::MAX - 2;
 /// The time for which an acceptance waits for the drives before it gives up a known change.
 const COPY_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(30 * 60);
 
@@ -103,27 +100,10 @@ fn still_accepted<'a>(migration: &Migration, accepted: &'a [String]) -> &'a [Str
 }
 
 /// Keeps `subjects` changed until they are resolved, because a crash can leave their copy in any state.
-pub(super) fn begin_copy(migration: &mut Migration, subjects: &[&String]) {
-    for subject in subjects {
-        let digest = if was_copied(migration, subject) { COPYING_DIGEST } else { ADDING_DIGEST };
-        migration.fingerprints.insert((*subject).clone(), digest);
-        migration.namesakes.retain(|it| it != *subject);
+pub(super) fn begin_copy(migration: &mut Migration, subjects: &[String]) {
+    for subject in subjects.iter().filter(|it| *it != UNREADABLE) {
+        migration.fingerprints.insert(subject.clone(), COPYING_DIGEST);
     }
-}
-
-/// Records that `identities` were not copied, so that no later change of the source replaces this cluster's own
-/// identities with their names.
-pub(super) fn note_namesakes(migration: &mut Migration, identities: &[(ImportedKind, String)]) {
-    for subject in identities.iter().map(|(kind, name)| subject_of(*kind, name)) {
-        migration.namesakes.retain(|it| *it != subject);
-        migration.namesakes.push(subject);
-    }
-}
-
-/// Returns whether this cluster's state of `subject` is known to be a copy, which a later copy may replace.
-pub(super) fn was_copied(migration: &Migration, subject: &String) -> bool {
-    migration.fingerprints.get(subject).is_some_and(|it| *it != ADDING_DIGEST)
-        && !migration.namesakes.contains(subject)
 }
 
 /// Makes `now` the known state of the `resolved` subjects, and of those that version 0.4.0 did not record.
@@ -291,8 +271,7 @@ mod tests {
     use quorate_sync::bucket_import::migration::{Migration, UNREADABLE, UNRECORDED};
 
     use super::{
-        Fingerprints, ImportedKind, UNREADABLE_DIGEST, begin_copy, changed, give_up, note_losses,
-        note_namesakes, resolve, was_copied,
+        Fingerprints, UNREADABLE_DIGEST, begin_copy, changed, give_up, note_losses, resolve,
     };
 
     /// The record of a takeover as version 0.4.0 stores it.
@@ -406,37 +385,11 @@ mod tests {
             (users(&["ada"]), ["ada", "bob"].map(|it| format!("the user '{it}'")));
         migration.fingerprints = now.clone();
 
-        begin_copy(&mut migration, &Vec::from_iter(&subjects));
+        begin_copy(&mut migration, &subjects);
 
         assert_eq!(changed(&migration, Some(&now)), subjects);
         resolve(&mut migration, Some(&now), &subjects);
         assert_eq!(changed(&migration, Some(&now)), [""; 0]);
-    }
-
-    #[test]
-    fn interrupted_copy_of_a_new_identity_does_not_claim_its_name() {
-        let mut migration: Migration = serde_json::from_str(OLD_RECORD).unwrap();
-        let subjects = ["ada", "bob"].map(|it| format!("the user '{it}'"));
-        migration.fingerprints = users(&["ada"]);
-
-        for _ in 0..2 {
-            begin_copy(&mut migration, &Vec::from_iter(&subjects));
-            assert_eq!(subjects.each_ref().map(|it| was_copied(&migration, it)), [true, false]);
-        }
-
-        resolve(&mut migration, Some(&users(&["ada", "bob"])), &subjects);
-        assert!(was_copied(&migration, &subjects[1]));
-    }
-
-    #[test]
-    fn skipped_namesake_does_not_become_a_copy() {
-        let mut migration: Migration = serde_json::from_str(OLD_RECORD).unwrap();
-        let subjects = ["ada", "bob"].map(|it| format!("the user '{it}'"));
-
-        note_namesakes(&mut migration, &[(ImportedKind::User, "bob".to_owned())]);
-        resolve(&mut migration, Some(&users(&["ada", "bob"])), &subjects);
-
-        assert_eq!(subjects.each_ref().map(|it| was_copied(&migration, it)), [true, false]);
     }
 
     #[test]

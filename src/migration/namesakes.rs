@@ -2,7 +2,8 @@
 //! with the same names.
 //!
 //! # Invariants
-//! 1. A migration changes only its own copies, and the built-in policies that stand in for the source's.
+//! 1. A migration changes only its own copies, and the built-in policies that stand in for the source's. It
+//!    records a time before each copy, and creates the identities with that time, so their names prove nothing.
 //! 2. It attaches no namesake to a copy, except a policy that is identical to the source's.
 
 use quorate_admin::admin_api::ImportedKind::{AccessKey, Group, Policy, User};
@@ -11,10 +12,10 @@ use quorate_admin::admin_api::{
 };
 use quorate_base::env::UnixMillis;
 use quorate_base::types::SortedSet;
-use quorate_registry::identities::{Account, IdentityKind};
+use quorate_registry::identities::{Account, IamError, IdentityKind};
 use quorate_sync::bucket_import::migration::{Migration, Stage, UNRECORDED};
 
-use super::changed_settings::{identity_of, subject_of, was_copied};
+use super::changed_settings::identity_of;
 use super::inventory::digest;
 
 /// The kind and the name of an identity.
@@ -31,21 +32,23 @@ fn entities(request: &IamImportRequest) -> Vec<(Name, &[String])> {
     all
 }
 
-/// Returns the subjects of the identities that `request` stores.
-pub(super) fn subjects_in(request: &IamImportRequest) -> SortedSet<String> {
-    entities(request).iter().map(|((kind, name), _)| subject_of(*kind, name)).collect()
-}
-
-/// Returns the creation time of the identity that has this name in `account`. A built-in policy has none.
-fn created(account: &Account, (kind, name): &Name) -> Option<UnixMillis> {
+/// Returns the exact name and the creation time of the identity that `account` finds by this name. A built-in
+/// policy has none.
+fn find<'a>(account: &'a Account, (kind, name): &Name) -> Option<(&'a String, UnixMillis)> {
+    let identity = |kind| account.identity(kind, name).ok().map(|it| (&it.name, it.created));
     match kind {
         Policy => {
-            account.policy_by_name(name).ok().filter(|it| !it.is_builtin).map(|it| it.created)
+            let policy = account.policy_by_name(name).ok().filter(|it| !it.is_builtin);
+            policy.map(|it| (&it.name, it.created))
         }
-        Group => account.identity(IdentityKind::Group, name).ok().map(|it| it.created),
-        User => account.identity(IdentityKind::User, name).ok().map(|it| it.created),
-        AccessKey => account.key(name).ok().map(|it| it.created),
+        Group => identity(IdentityKind::Group),
+        User => identity(IdentityKind::User),
+        AccessKey => account.key(name).ok().map(|it| (&it.id, it.created)),
     }
+}
+
+fn is_copy(account: &Account, times: &[UnixMillis], identity: &Name) -> bool {
+    find(account, identity).is_some_and(|(name, time)| *name == identity.1 && times.contains(&time))
 }
 
 /// Returns whether `name` stands for a built-in policy, which `account` does not hide.
@@ -86,27 +89,48 @@ fn matching(request: &IamImportRequest, account: &Account) -> Vec<Name> {
     found
 }
 
-/// Returns the identities of `account` that `migration` may replace. If its record does not show that a copy
-/// has ended, only an identity that matches `request` can be that copy.
+/// Adds the time of the copy to a record of version 0.4.0, which stored all identities in one change.
+pub(super) fn note_unrecorded_copy(
+    migration: &mut Migration,
+    account: &Account,
+    request: &IamImportRequest,
+) {
+    if migration.fingerprints.contains_key(UNRECORDED) && migration.copy_times.is_empty() {
+        let times =
+            matching(request, account).into_iter().filter_map(|it| Some(find(account, &it)?.1));
+        migration.copy_times.extend(times.filter(|it| it.0 >= migration.started_unix_ms).min());
+    }
+}
+
+/// Returns the identities of `account` that `migration` may replace.
 pub(super) fn copies_in(
     account: &Account,
     migration: &Migration,
     request: &IamImportRequest,
 ) -> SortedSet<Name> {
-    let (known, mut copies) = (&migration.fingerprints, matching(request, account));
-    copies.retain(|it| {
-        let subject = subject_of(it.0, &it.1);
-        let is_recent = created(account, it).is_some_and(|at| at.0 >= migration.started_unix_ms);
-        let is_begun =
-            known.contains_key(&subject) || (known.contains_key(UNRECORDED) && is_recent);
-        is_begun && !migration.namesakes.contains(&subject)
-    });
-    for subject in known.keys().filter(|_| migration.stage == Stage::Running) {
-        let stands_in = |it: &Name| it.0 == Policy && is_builtin(account, &it.1);
-        let identity = identity_of(subject);
-        copies.extend(identity.filter(|it| was_copied(migration, subject) || stands_in(it)));
-    }
-    copies.into_iter().collect()
+    let known = &migration.fingerprints;
+    let unrecorded = entities(request).into_iter().filter(|_| known.contains_key(UNRECORDED));
+    let names = known.keys().filter_map(|it| identity_of(it)).chain(unrecorded.map(|it| it.0));
+    let stands_in = |(kind, name): &Name| {
+        migration.stage == Stage::Running && *kind == Policy && is_builtin(account, name)
+    };
+    names.filter(|it| is_copy(account, &migration.copy_times, it) || stands_in(it)).collect()
+}
+
+/// Fails if one of `changed`, or an identity of `request`, has become a namesake since the plan was made.
+pub(super) fn check_copies(
+    account: &Account,
+    times: &[UnixMillis],
+    request: &IamImportRequest,
+    changed: &[Name],
+) -> Result<(), IamError> {
+    let mut names = entities(request).into_iter().map(|it| it.0).chain(changed.iter().cloned());
+    let namesake = names.find(|it| find(account, it).is_some() && !is_copy(account, times, it));
+    namesake.map_or(Ok(()), |(kind, name)| {
+        let message =
+            format!("the {} '{name}' was created here meanwhile; repeat the command", kind.noun());
+        Err(IamError::ValidationError(message))
+    })
 }
 
 /// Returns the namesakes that `request` would change or attach. A policy that `account` has with the same
@@ -121,7 +145,7 @@ pub(super) fn conflicts_of(
         used.push(identity);
         used.extend(policies.iter().map(|name| (Policy, name.clone())));
     }
-    used.retain(|it| created(account, it).is_some() && !copies.contains(it));
+    used.retain(|it| find(account, it).is_some() && !copies.contains(it));
     let mut conflicts: SortedSet<Name> = used.into_iter().collect();
     request.policies.retain(|it| {
         let is_shared = has_policy(account, it) && conflicts.remove(&(Policy, it.name.clone()));
@@ -145,14 +169,4 @@ pub(super) fn skip_conflicts(plan: &mut IamPlan, conflicts: &SortedSet<Name>) {
         rejected.push(RejectedEntity { kind: identity.0, name: identity.1, reason });
     }
     plan.skip(rejected);
-}
-
-/// Returns the identities among `subjects` that are neither `copies` nor `stored`.
-pub(super) fn uncopied<'a>(
-    subjects: impl Iterator<Item = &'a String>,
-    copies: &SortedSet<Name>,
-    stored: &SortedSet<String>,
-) -> Vec<Name> {
-    let left = subjects.filter(|it| !stored.contains(it.as_str()));
-    left.filter_map(|it| identity_of(it)).filter(|it| !copies.contains(it)).collect()
 }

@@ -5,23 +5,19 @@ use std::mem::discriminant;
 use std::sync::Arc;
 
 use quorate_admin::admin_api::{IamPlan, ImportedKind};
-use quorate_base::types::SortedSet;
 use quorate_catalog::MIGRATION_TARGET;
 use quorate_macros::boxed;
 use quorate_registry::identities::{Account, IdentityKind};
 use quorate_registry::settings::SettingsChange;
-use quorate_registry::{BucketRecord, Registry, RegistryError};
+use quorate_registry::{BucketRecord, RegistryError};
 use quorate_sync::bucket_import::ImportError;
 use quorate_sync::bucket_import::migration::{LossKind, Migration, Stage, UNRECORDED};
 
 use super::bucket_plan::BucketPlan;
-use super::changed_settings::{
-    BUCKET_SUBJECT, CONFIG_SUBJECT, Fingerprints, begin_copy, changed, identity_of, note_namesakes,
-    was_copied,
-};
+use super::changed_settings::{BUCKET_SUBJECT, CONFIG_SUBJECT, begin_copy, changed, identity_of};
 use super::inventory::Inventory;
 use super::namesakes::{
-    Name, conflicts_of, copies_in, is_builtin, skip_conflicts, subjects_in, uncopied,
+    Name, conflicts_of, copies_in, is_builtin, note_unrecorded_copy, skip_conflicts,
 };
 use super::start::{Migrator, identity_error, owner_of};
 
@@ -53,28 +49,8 @@ fn narrow(
     outdated
 }
 
-/// Returns the identities of `now` that a record of version 0.4.0 lacks, and that have no copy in `account`.
-fn unrecorded_namesakes(
-    plan: &IamPlan,
-    migration: &Migration,
-    account: &Account,
-    now: &Fingerprints,
-) -> Vec<Name> {
-    let new = now.keys().filter(|it| !migration.fingerprints.contains_key(it.as_str()));
-    uncopied(new, &copies_in(account, migration, &plan.request), &SortedSet::new())
-}
-
-/// Records which of `subjects` get a copy from `plan`, before it is stored.
-fn note_plan(migration: &mut Migration, plan: &IamPlan, subjects: &[String], outdated: &[Name]) {
-    let (stored, copies): (_, SortedSet<Name>) =
-        (subjects_in(&plan.request), outdated.iter().cloned().collect());
-    note_namesakes(migration, &uncopied(subjects.iter(), &copies, &stored));
-    begin_copy(
-        migration,
-        &Vec::from_iter(subjects.iter().filter(|it| stored.contains(it.as_str()))),
-    );
-    migration.namesakes.retain(|it| !stored.contains(it));
-    // The operator may have resolved a conflict that a comparison has listed.
+/// Removes the conflicts of `subjects` that a comparison has listed, and that the operator has since resolved.
+fn forget_conflicts(migration: &mut Migration, plan: &IamPlan, subjects: &[String]) {
     for subject in subjects {
         let Some((kind, name)) = identity_of(subject) else { continue };
         if plan.skipped.iter().all(|it| it.kind != kind || it.name != name) {
@@ -95,9 +71,14 @@ impl Migrator<'_> {
         subjects: &[String],
     ) -> Result<(), ImportError> {
         let registry = self.registry();
-        let known: Vec<_> = subjects.iter().filter(|it| was_copied(migration, it)).collect();
-        self.importer.edit_migration(Stage::Running, &|it| begin_copy(it, &known)).await?;
-        self.note_unrecorded(migration, inventory).await?;
+        let unrecorded = self.unrecorded(migration, inventory);
+        let begin = |it: &mut Migration| {
+            unrecorded
+                .iter()
+                .for_each(|(account, plan)| note_unrecorded_copy(it, account, &plan.request));
+            begin_copy(it, subjects);
+        };
+        self.importer.edit_migration(Stage::Running, &begin).await?;
         for name in &migration.buckets {
             let is_changed = subjects.contains(&format!("{BUCKET_SUBJECT} '{name}'"));
             let plan = inventory.buckets.iter_mut().find(|it| it.name.as_str() == name);
@@ -141,22 +122,18 @@ impl Migrator<'_> {
         self.registry().account(&credential.owner).map_err(identity_error)
     }
 
-    /// Records the namesakes of a takeover that version 0.4.0 began, before their digests would make them
-    /// copies.
-    async fn note_unrecorded(
+    /// Returns the identities of both sides, if version 0.4.0 began the takeover. An unreadable account proves
+    /// no copy, and must not block the acceptance.
+    fn unrecorded<'a>(
         &self,
         migration: &Migration,
-        inventory: &Inventory,
-    ) -> Result<(), ImportError> {
-        let is_unrecorded = migration.fingerprints.contains_key(UNRECORDED);
-        let Some(plan) = inventory.identities.as_ref().filter(|_| is_unrecorded) else {
-            return Ok(());
-        };
-        // An unreadable account proves no copy, and must not block the acceptance.
-        let empty = Arc::new(Account::new(Registry::root_account()));
-        let account = self.owner_account().unwrap_or(empty);
-        let found = unrecorded_namesakes(plan, migration, &account, &inventory.fingerprints);
-        self.importer.edit_migration(Stage::Running, &|it| note_namesakes(it, &found)).await
+        inventory: &'a Inventory,
+    ) -> Option<(Arc<Account>, &'a IamPlan)> {
+        let plan = inventory
+            .identities
+            .as_ref()
+            .filter(|_| migration.fingerprints.contains_key(UNRECORDED))?;
+        Some((self.owner_account().ok()?, plan))
     }
 
     /// Lets the operator see the losses before accepting them. A failure must not keep the comparison from
@@ -176,28 +153,23 @@ impl Migrator<'_> {
         subjects: &[String],
     ) -> Result<(), ImportError> {
         let account = self.owner_account()?;
-        let mut outdated = narrow(plan, migration, &account, subjects);
+        let outdated = narrow(plan, migration, &account, subjects);
         self.check_identities(plan, account.owner(), &outdated).await?;
-        let record = |it: &mut Migration| note_plan(it, plan, subjects, &outdated);
+        let record = |it: &mut Migration| forget_conflicts(it, plan, subjects);
         self.importer.edit_migration(Stage::Running, &record).await?;
         // The holders of a policy that can no longer be kept must not get a built-in one in its place.
-        let mut lost = plan.skipped.clone();
+        let (mut lost, mut holders) = (plan.skipped.clone(), Vec::new());
         lost.retain(|it| {
             it.kind == ImportedKind::Policy && outdated.contains(&(it.kind, it.name.clone()))
         });
         for policy in lost.iter().filter_map(|it| account.policy_by_name(&it.name).ok()) {
-            outdated.extend(account.holders_of(policy).filter_map(|it| match it.kind {
+            holders.extend(account.holders_of(policy).filter_map(|it| match it.kind {
                 IdentityKind::User => Some((ImportedKind::User, it.name.clone())),
                 IdentityKind::Group => Some((ImportedKind::Group, it.name.clone())),
                 IdentityKind::Role => None,
             }));
         }
-        self.store_identities(&plan.request, account.owner(), &outdated).await?;
-        // A policy without a replacement is deleted, which frees its name.
-        outdated.retain(|(kind, name)| {
-            *kind == ImportedKind::Policy && plan.request.policies.iter().all(|it| it.name != *name)
-        });
-        self.importer.edit_migration(Stage::Running, &|it| note_namesakes(it, &outdated)).await
+        self.store_identities(&plan.request, account.owner(), (&outdated, &holders)).await
     }
 
     async fn reconfigure(
@@ -236,11 +208,13 @@ mod tests {
         DirectorySpec, Migration, SourceSpec, Stage, UNRECORDED,
     };
 
-    use super::{
-        Fingerprints, begin_copy, conflicts_of, copies_in, narrow, note_namesakes, note_plan,
-        unrecorded_namesakes, was_copied,
-    };
+    use super::{conflicts_of, copies_in, narrow, note_unrecorded_copy};
     use crate::changed_settings::subject_of;
+    use crate::namesakes::check_copies;
+
+    /// The creation times of copies, and of the cluster's own identities.
+    const COPIED: UnixMillis = UnixMillis(5);
+    const LOCAL: UnixMillis = UnixMillis(9);
 
     /// Returns the plan for an export that has these files, by name.
     fn plan_of(files: &Value) -> IamPlan {
@@ -279,9 +253,15 @@ mod tests {
 
     fn account_with(fill: impl FnOnce(&mut AccountEdit<'_>)) -> Account {
         let entropy = OsEntropy::new();
-        let mut edit = AccountEdit::trial(UnixMillis(1), &entropy);
+        let mut edit = AccountEdit::trial(LOCAL, &entropy);
         fill(&mut edit);
         Account::clone(&edit)
+    }
+
+    fn copy(edit: &mut AccountEdit<'_>, add: impl FnOnce(&mut AccountEdit<'_>)) {
+        edit.set_time(COPIED);
+        add(edit);
+        edit.set_time(LOCAL);
     }
 
     fn add_key(edit: &mut AccountEdit<'_>, user: Option<&str>, id: &str, secret: &str) {
@@ -304,7 +284,7 @@ mod tests {
     fn migration_of(known: &[(ImportedKind, &str)]) -> Migration {
         let source = SourceSpec::Directory(DirectorySpec::default());
         let mut migration = Migration::new(source, UnixMillis(1));
-        migration.stage = Stage::Running;
+        (migration.stage, migration.copy_times) = (Stage::Running, vec![COPIED]);
         migration.fingerprints = known.iter().map(|it| (subject_of(it.0, it.1), 1)).collect();
         migration
     }
@@ -314,16 +294,15 @@ mod tests {
     }
 
     #[test]
-    fn half_copied_user_loses_the_rights_that_the_source_has_revoked() {
+    fn copy_loses_revoked_rights_but_a_user_who_has_replaced_a_copy_is_a_conflict() {
         let account = account_with(|edit| {
-            add_user(edit, "ada", "source-secret");
-            add_user(edit, "bob", "local-secret");
+            copy(edit, |edit| add_user(edit, "ada", "former-secret"));
+            add_user(edit, "bob", "source-secret");
         });
         let user = source_user("source-secret");
         let mut plan = plan_of(&json!({"users.json": {"ada": user, "bob": user}}));
-        let (mut migration, subjects) =
-            (migration_of(&[]), ["ada", "bob"].map(|it| subject_of(User, it)));
-        begin_copy(&mut migration, &Vec::from_iter(&subjects));
+        let migration = migration_of(&[(User, "ada"), (User, "bob")]);
+        let subjects = ["ada", "bob"].map(|it| subject_of(User, it));
 
         let outdated = narrow(&mut plan, &migration, &account, &subjects);
 
@@ -346,8 +325,7 @@ mod tests {
             "groups.json": {"staff": {"status": "enabled", "members": ["bob"]}},
             "svcaccts.json": {"robot": source_key("ada")},
         }));
-        let mut migration = migration_of(&[(User, "ada"), (Group, "staff")]);
-        note_namesakes(&mut migration, &[(User, "ada".to_owned()), (Group, "staff".to_owned())]);
+        let migration = migration_of(&[(User, "ada"), (Group, "staff")]);
         let subjects = [subject_of(User, "bob"), subject_of(AccessKey, "robot")];
 
         let outdated = narrow(&mut plan, &migration, &account, &subjects);
@@ -359,36 +337,37 @@ mod tests {
     #[test]
     fn service_account_replaces_only_its_own_copy() {
         let account = account_with(|edit| {
-            add_key(edit, None, "copied", "former-secret");
+            copy(edit, |edit| add_key(edit, None, "copied", "former-secret"));
             add_key(edit, None, "robot", "local-secret");
         });
         let key = source_key("minioadmin");
         let mut plan = plan_of(&json!({"svcaccts.json": {"copied": key, "robot": key}}));
         let subjects = ["copied", "robot"].map(|it| subject_of(AccessKey, it));
 
-        narrow(&mut plan, &migration_of(&[(AccessKey, "copied")]), &account, &subjects);
+        narrow(
+            &mut plan,
+            &migration_of(&[(AccessKey, "copied"), (AccessKey, "robot")]),
+            &account,
+            &subjects,
+        );
 
         assert_eq!(skipped(&plan), ["robot"]);
     }
 
     #[test]
-    fn identity_that_was_left_out_does_not_claim_its_name() {
-        let mut account = account_with(|edit| add_writer(edit, IdentityKind::Group, "staff"));
-        let mut plan = plan_of(&json!({
-            "users.json": {"bob": source_user("source-secret")},
-            "groups.json": {"staff": {"status": "enabled", "members": ["bob"]}},
-        }));
-        let subjects = [subject_of(User, "bob"), subject_of(Group, "staff")];
-        let outdated = narrow(&mut plan, &migration_of(&[]), &account, &subjects);
-        let mut migration = migration_of(&[(User, "bob"), (Group, "staff")]);
-        note_plan(&mut migration, &plan, &subjects, &outdated);
+    fn identity_that_appears_after_the_plan_stops_the_copy() {
+        let account = account_with(|edit| {
+            copy(edit, |edit| add_user(edit, "ada", "source-secret"));
+            add_user(edit, "bob", "source-secret");
+        });
+        let passes = |name: &str| {
+            let plan = plan_of(&json!({"users.json": {name: source_user("source-secret")}}));
+            check_copies(&account, &[COPIED], &plan.request, &[]).is_ok()
+        };
 
-        account = account_with(|edit| add_user(edit, "bob", "local-secret"));
-        plan = plan_of(&json!({"users.json": {"bob": source_user("source-secret")}}));
-        let outdated = narrow(&mut plan, &migration, &account, &subjects[..1]);
-
-        assert!(outdated.is_empty());
-        assert_eq!(skipped(&plan), ["bob"]);
+        assert_eq!(["ada", "new", "bob", "Ada"].map(passes), [true, true, false, false]);
+        let removed = [(User, "bob".to_owned())];
+        assert!(check_copies(&account, &[COPIED], &<_>::default(), &removed).is_err());
     }
 
     #[test]
@@ -401,8 +380,8 @@ mod tests {
             edit.put_inline_policy(IdentityKind::Group, "staff", "all", document).unwrap();
         });
         let mut plan = plan_of(&json!({"groups.json": {"staff": {"status": "enabled"}}}));
-        let (mut migration, subjects) = (migration_of(&[]), [subject_of(Group, "staff")]);
-        begin_copy(&mut migration, &Vec::from_iter(&subjects));
+        let (migration, subjects) =
+            (migration_of(&[(Group, "staff")]), [subject_of(Group, "staff")]);
 
         narrow(&mut plan, &migration, &account, &subjects);
 
@@ -422,10 +401,8 @@ mod tests {
     #[test]
     fn built_in_policy_follows_the_source_unless_the_cluster_hides_it() {
         let readwrite = [(Policy, "readwrite".to_owned())];
-        let (mut migration, subjects) =
+        let (migration, subjects) =
             (migration_of(&[(Policy, "readwrite")]), [subject_of(Policy, "readwrite")]);
-        let plan = plan_with_holder("readwrite", "s3:*");
-        note_plan(&mut migration, &plan, &subjects, &[]);
         let outdated_in = |account: &Account| {
             let mut plan = plan_with_holder("readwrite", "s3:GetObject");
             narrow(&mut plan, &migration, account, &subjects)
@@ -452,13 +429,12 @@ mod tests {
         let mut account = account_with(|edit| add_policy(edit, "team", "s3:*"));
         let subjects = [subject_of(Policy, "team"), subject_of(User, "bob")];
         let mut plan = plan_with_holder("team", "s3:*");
-        let outdated = narrow(&mut plan, &migration_of(&[]), &account, &subjects);
+        narrow(&mut plan, &migration_of(&[]), &account, &subjects);
         assert!(plan.skipped.is_empty() && plan.request.policies.is_empty());
-        let mut migration = migration_of(&[(Policy, "team"), (User, "bob")]);
-        note_plan(&mut migration, &plan, &subjects, &outdated);
+        let migration = migration_of(&[(Policy, "team"), (User, "bob")]);
         account = account_with(|edit| {
             add_policy(edit, "team", "s3:*");
-            add_user(edit, "bob", "source-secret");
+            copy(edit, |edit| add_user(edit, "bob", "source-secret"));
         });
 
         plan = plan_with_holder("team", "s3:GetObject");
@@ -478,8 +454,7 @@ mod tests {
             "users.json": {"ada": source_user("source-secret")},
             "groups.json": {"staff": {"status": "enabled"}},
         }));
-        let mut migration = migration_of(&[(User, "ada")]);
-        note_namesakes(&mut migration, &[(User, "ada".to_owned())]);
+        let migration = migration_of(&[(User, "ada")]);
         let subjects = [subject_of(Group, "staff"), subject_of(User, "ada")];
 
         let outdated = narrow(&mut plan, &migration, &account, &subjects);
@@ -489,10 +464,10 @@ mod tests {
     }
 
     #[test]
-    fn repeated_start_recognizes_only_matching_copies() {
+    fn repeated_start_does_not_adopt_a_matching_identity() {
         let account = account_with(|edit| {
-            add_policy(edit, "team", "s3:*");
-            add_user(edit, "bob", "local-secret");
+            copy(edit, |edit| add_policy(edit, "team", "s3:*"));
+            add_user(edit, "bob", "source-secret");
         });
         let mut plan = plan_with_holder("team", "s3:*");
         let known = migration_of(&[(Policy, "team"), (User, "bob")]);
@@ -506,24 +481,25 @@ mod tests {
     }
 
     #[test]
-    fn record_without_digests_claims_only_matching_identities_since_its_start() {
+    fn record_without_digests_claims_only_the_first_matching_change_since_its_start() {
         let account = account_with(|edit| {
-            add_policy(edit, "team", "s3:*");
-            add_user(edit, "bob", "local-secret");
+            edit.set_time(UnixMillis(2));
+            add_user(edit, "older", "source-secret");
+            copy(edit, |edit| add_user(edit, "same", "source-secret"));
+            copy(edit, |edit| add_user(edit, "changed", "former-secret"));
+            add_user(edit, "later", "source-secret");
         });
-        let plan = plan_with_holder("team", "s3:*");
-        let subjects = [subject_of(Policy, "team"), subject_of(User, "bob")];
-        let now: Fingerprints = subjects.iter().map(|it| (it.clone(), 1)).collect();
+        let user = source_user("source-secret");
+        let plan = plan_of(
+            &json!({"users.json": {"older": user, "same": user, "changed": user, "later": user}}),
+        );
+        let mut migration =
+            Migration { started_unix_ms: 3, copy_times: Vec::new(), ..migration_of(&[]) };
+        migration.fingerprints.insert(UNRECORDED.to_owned(), 0);
 
-        for (started, expected) in [(1, [true, false]), (2, [false, false])] {
-            let mut migration = Migration { started_unix_ms: started, ..migration_of(&[]) };
-            migration.fingerprints.insert(UNRECORDED.to_owned(), 0);
+        note_unrecorded_copy(&mut migration, &account, &plan.request);
 
-            let found = unrecorded_namesakes(&plan, &migration, &account, &now);
-
-            note_namesakes(&mut migration, &found);
-            migration.fingerprints.clone_from(&now);
-            assert_eq!(subjects.each_ref().map(|it| was_copied(&migration, it)), expected);
-        }
+        let copies = copies_in(&account, &migration, &plan.request);
+        assert_eq!(Vec::from_iter(copies), ["changed", "same"].map(|it| (User, it.to_owned())));
     }
 }

@@ -12,6 +12,7 @@ use quorate_catalog::{Catalog, ListVersions, import_of, is_migrating, key_name_o
 use quorate_cluster::tables::Level;
 use quorate_macros::boxed;
 use quorate_network::client::outbound::Connector;
+use quorate_registry::identities::{AccountEdit, IamError};
 use quorate_registry::settings::{
     BucketSettings, DefaultEncryption, DefaultKey, NotificationRule, Ownership, Purpose,
     SettingsChange, SubscriptionRules,
@@ -25,10 +26,12 @@ use quorate_sync::bucket_import::{ImportError, Importer};
 use quorate_sync::sites::{Placements, Sites};
 
 use super::bucket_plan::BucketPlan;
-use super::changed_settings::{BUCKET_SUBJECT, note_namesakes};
+use super::changed_settings::BUCKET_SUBJECT;
 use super::inventory::{Inventory, Readers, label_of, source_of};
 use super::minio_config::MinioSettings;
-use super::namesakes::{Name, conflicts_of, copies_in, skip_conflicts, subjects_in, uncopied};
+use super::namesakes::{
+    Name, check_copies, conflicts_of, copies_in, note_unrecorded_copy, skip_conflicts,
+};
 
 /// The number of dropped settings that the record of a migration retains.
 const NOT_KEPT_MAX: usize = 200;
@@ -211,7 +214,7 @@ impl Migrator<'_> {
         inventory.config.add_variables(&options.variables);
         inventory.judge_config(options.environment.as_ref());
         self.check_owners(&mut inventory);
-        let earlier = continued(stored.as_deref(), &mut source)?;
+        let mut earlier = continued(stored.as_deref(), &mut source)?;
         if let Some(earlier) = &earlier {
             self.remove_migrated(&mut inventory, earlier);
         }
@@ -219,8 +222,7 @@ impl Migrator<'_> {
             let existing = registry.bucket(plan.name.as_str()).filter(|it| !is_migrating(it));
             existing.inspect(|bucket| plan.list_inherited(&bucket.settings));
         }
-        let namesakes =
-            self.plan_identities(&mut inventory, &owner.owner, earlier.as_ref()).await?;
+        self.plan_identities(&mut inventory, &owner.owner, earlier.as_mut()).await?;
         let plan = inventory.plan(&self.event_targets(), &options.accepted);
         if !plan.unaccepted.is_empty() {
             return Ok(plan);
@@ -235,11 +237,6 @@ impl Migrator<'_> {
         }
         let mut record = Migration { selected, ..self.record_of(source, earlier, &plan) };
         record.regions.extend(inventory.regions.clone());
-        if let Some(identities) = &inventory.identities {
-            let copied = subjects_in(&identities.request);
-            record.namesakes.retain(|it| !copied.contains(it));
-        }
-        note_namesakes(&mut record, &namesakes);
         for (subject, digest) in &inventory.fingerprints {
             if record.stage == Stage::Preparing || subject.starts_with(BUCKET_SUBJECT) {
                 record.fingerprints.entry(subject.clone()).or_insert(*digest);
@@ -279,21 +276,22 @@ impl Migrator<'_> {
         });
     }
 
-    /// Skips the identities that cannot be imported. Returns all that get no copy, including the built-in
-    /// policies.
+    /// Skips the identities that cannot be imported.
     async fn plan_identities(
         &self,
         inventory: &mut Inventory,
         owner: &OwnerId,
-        earlier: Option<&Migration>,
-    ) -> Result<Vec<Name>, ImportError> {
-        let Some(plan) = &mut inventory.identities else { return Ok(Vec::new()) };
+        earlier: Option<&mut Migration>,
+    ) -> Result<(), ImportError> {
+        let Some(plan) = &mut inventory.identities else { return Ok(()) };
         let account = self.registry().account(owner).map_err(identity_error)?;
-        let copies = earlier.map(|it| copies_in(&account, it, &plan.request)).unwrap_or_default();
-        let conflicts = conflicts_of(&mut plan.request, &account, &copies);
+        let copies = earlier.map(|earlier| {
+            note_unrecorded_copy(earlier, &account, &plan.request);
+            copies_in(&account, earlier, &plan.request)
+        });
+        let conflicts = conflicts_of(&mut plan.request, &account, &copies.unwrap_or_default());
         skip_conflicts(plan, &conflicts);
-        self.check_identities(plan, owner, &[]).await?;
-        Ok(uncopied(inventory.fingerprints.keys(), &copies, &subjects_in(&plan.request)))
+        self.check_identities(plan, owner, &[]).await
     }
 
     fn record_of(
@@ -358,7 +356,7 @@ impl Migrator<'_> {
         loop {
             let known = plan.skipped.len();
             plan.skip(
-                import_identities(self.registry(), owner, &plan.request, outdated)
+                import_identities(self.registry(), owner, &plan.request, outdated, &|_| Ok(()))
                     .await
                     .map_err(identity_error)?,
             );
@@ -369,15 +367,31 @@ impl Migrator<'_> {
         }
     }
 
-    /// Stores identities that have passed [`Migrator::check_identities`].
+    /// Stores identities that have passed [`Migrator::check_identities`]. The `outdated` copies and the
+    /// `dependents`, which may be this cluster's own, first lose their rights.
     #[boxed]
     pub(super) async fn store_identities(
         &self,
         request: &IamImportRequest,
         owner: &OwnerId,
-        outdated: &[(ImportedKind, String)],
+        (outdated, dependents): (&[Name], &[Name]),
     ) -> Result<(), ImportError> {
-        let rejected = import_identities(self.registry(), owner, request, outdated).await;
+        let now = self.catalog.coordinator().context().clock.wall();
+        let record = |stored: &mut Option<Migration>| {
+            stored.iter_mut().for_each(|it| it.copy_times.push(now));
+            Ok(())
+        };
+        self.importer.change_migration(&record).await?;
+        let mut times =
+            self.importer.migration()?.map(|it| it.copy_times.clone()).unwrap_or_default();
+        times.push(now);
+        let prepare = |edit: &mut AccountEdit<'_>| {
+            edit.set_time(now);
+            check_copies(edit, &times, request, outdated)
+        };
+        let withdrawn = [outdated, dependents].concat();
+        let rejected =
+            import_identities(self.registry(), owner, request, &withdrawn, &prepare).await;
         rejected.map_err(identity_error)?.first().map_or(Ok(()), |it| {
             conflict(format!("cannot import '{}': {}; repeat the command", it.name, it.reason))
         })
@@ -432,7 +446,7 @@ impl Migrator<'_> {
             importer.migrate_bucket(&bucket, plan.versioning, options.bandwidth).await?;
         }
         if let Some(IamPlan { request, .. }) = &inventory.identities {
-            self.store_identities(request, owner, &[]).await?;
+            self.store_identities(request, owner, (&[], &[])).await?;
         }
         let run = |stored: &mut Option<Migration>| {
             if let Some(migration) = stored.as_mut().filter(|it| it.stage < Stage::Removing) {
@@ -532,9 +546,9 @@ impl Migrator<'_> {
     }
 }
 
-pub(super) fn identity_error(error: quorate_registry::identities::IamError) -> ImportError {
+pub(super) fn identity_error(error: IamError) -> ImportError {
     match error {
-        quorate_registry::identities::IamError::Registry(error) => error.into(),
+        IamError::Registry(error) => error.into(),
         other => ImportError::Invalid(format!("cannot import the identities: {other}")),
     }
 }

@@ -462,6 +462,31 @@ def test_access_that_minio_withdrew_after_a_return_is_not_served(new_takeover: A
     assert it.files() == {}
 
 
+def test_a_user_who_has_replaced_a_copy_is_not_overwritten(new_takeover: Any) -> None:
+    it = new_takeover("2025", 1)
+    with it.minio:
+        it.minio.mc("mc mb store/photos; mc admin user add store ada ada-secret")
+        it.minio.mc("mc admin user add store bob bob-secret")
+    it.server.start("--take-over")
+    assert it.migrate("status", "--wait")["state"] == "ready"
+    it.minio.mc(f"mc alias set new {it.server.s3_url} {ROOT[0]} {ROOT[1]}")
+    it.minio.mc("mc admin user rm new ada; mc admin user add new ada local-secret")
+    assert it.server.stop() == 0
+    with it.minio:
+        it.minio.mc("mc admin policy attach store readwrite --user ada")
+        it.minio.mc("mc admin policy attach store readwrite --user bob")
+    it.server.launch("--take-over")
+    until(lambda: it.server.cli("migrate", "status", check=False).returncode == 3, PATIENCE_SECONDS, it.server.tail)
+
+    assert "the user 'ada': the cluster has another" in str(it.migrate("compare", "--skip-failed=changes")["not_kept"])
+
+    def refusal(*key: str) -> object:
+        return attempt(s3_client(it.server.s3_url, key).list_objects_v2, Bucket="photos").get("Error")
+
+    until(lambda: refusal("bob", "bob-secret") is None, PATIENCE_SECONDS, it.server.tail)
+    assert [refusal("ada", "ada-secret"), refusal("ada", "local-secret")] == [403, 403]
+
+
 def test_a_default_policy_that_minio_narrowed_and_restored(new_takeover: Any) -> None:
     it = new_takeover("2025", 1)
     narrow = {"Version": "2012-10-17", "Statement": [statement("Allow", ["s3:ListBucket"], "photos")]}

@@ -29,7 +29,7 @@ pub(super) async fn run(
         let message = format!("account '{}' does not exist", request.account);
         AdminError::new(ErrorKind::NotFound, message).next("quorate key list")
     })?;
-    match import_identities(&registry, &owner, &request, &[]).await {
+    match import_identities(&registry, &owner, &request, &[], &|_| Ok(())).await {
         Ok(rejected) => Ok(IamImportReport { rejected }),
         Err(IamError::Registry(error)) => Err(backend.registry_error(error)),
         Err(IamError::ValidationError(message)) => {
@@ -40,7 +40,7 @@ pub(super) async fn run(
 }
 
 /// Stores all entities of `request` in the account `owner`, or stores nothing and returns those that
-/// are invalid. The `outdated` entities of an earlier import first lose their rights.
+/// are invalid. After `prepare`, the `outdated` entities of an earlier import first lose their rights.
 ///
 /// # Errors
 /// Returns an error if the account cannot hold the entities, or if the registry is unavailable.
@@ -50,6 +50,7 @@ pub async fn import_identities(
     owner: &OwnerId,
     request: &IamImportRequest,
     outdated: &[(ImportedKind, String)],
+    prepare: &(dyn Fn(&mut AccountEdit<'_>) -> Result<(), IamError> + Sync),
 ) -> Result<Vec<RejectedEntity>, IamError> {
     let IamImportRequest { policies, groups, users, access_keys, .. } = request;
     if policies.len() + groups.len() + users.len() + access_keys.len() > ENTITIES_MAX {
@@ -58,6 +59,7 @@ pub async fn import_identities(
     }
     let mut discarded = None;
     let changed = Box::pin(registry.change_account(owner, |edit| {
+        prepare(edit)?;
         withdraw(edit, request, outdated)?;
         let rejected = apply(edit, request);
         if rejected.is_empty() && !request.dry_run {

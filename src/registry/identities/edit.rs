@@ -53,6 +53,11 @@ impl AccountEdit<'_> {
         self.now
     }
 
+    /// Sets the time of the change, which becomes the creation time of new identities.
+    pub const fn set_time(&mut self, time: UnixMillis) {
+        self.now = time;
+    }
+
     /// Returns a unique ID in AWS's format, which is a prefix of four letters and 17 characters.
     pub(super) fn new_id(&self, prefix: &str) -> String {
         random_id(self.entropy, prefix, 17)

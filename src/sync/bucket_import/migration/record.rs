@@ -161,9 +161,9 @@ pub struct Migration {
     /// The digests of the source's settings and identities when they were copied, by subject.
     #[serde(default = "unrecorded")]
     pub fingerprints: SortedMap<String, u32>,
-    /// The identities that were not copied, whose names this cluster may use.
+    /// The creation times of the copied identities, which distinguish them from others with their names.
     #[serde(default)]
-    pub namesakes: Vec<String>,
+    pub copy_times: Vec<UnixMillis>,
     /// The subjects that the source has changed since then.
     #[serde(default = "only_unrecorded")]
     pub changed: Vec<String>,
@@ -184,7 +184,7 @@ impl Migration {
     pub fn new(source: SourceSpec, started: UnixMillis) -> Self {
         let (buckets, omitted_buckets, not_kept, readers, incomplete_buckets, error) =
             <_>::default();
-        let (selected, regions, fingerprints, namesakes, changed, leftovers, drive_losses) =
+        let (selected, regions, fingerprints, copy_times, changed, leftovers, drive_losses) =
             <_>::default();
         let (stage, started_unix_ms) = (Stage::Preparing, started.0);
         Self {
@@ -200,7 +200,7 @@ impl Migration {
             selected,
             regions,
             fingerprints,
-            namesakes,
+            copy_times,
             changed,
             leftovers,
             drive_losses,
