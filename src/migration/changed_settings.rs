@@ -99,6 +99,19 @@ fn still_accepted<'a>(migration: &Migration, accepted: &'a [String]) -> &'a [Str
     if is_current { accepted } else { &[] }
 }
 
+/// Records the digests of what a start copies. A repeated start copies over an unknown part of the earlier state.
+pub(super) fn note_start(migration: &mut Migration, now: &Fingerprints) {
+    let is_preparing = migration.stage == Stage::Preparing;
+    for (subject, digest) in
+        now.iter().filter(|it| is_preparing || it.0.starts_with(BUCKET_SUBJECT))
+    {
+        let known = migration.fingerprints.entry(subject.clone()).or_insert(*digest);
+        if is_preparing && *known != *digest && *digest != UNREADABLE_DIGEST {
+            *known = COPYING_DIGEST;
+        }
+    }
+}
+
 /// Keeps `subjects` changed until they are resolved, because a crash can leave their copy in any state.
 pub(super) fn begin_copy(migration: &mut Migration, subjects: &[String]) {
     for subject in subjects.iter().filter(|it| *it != UNREADABLE) {
@@ -390,6 +403,18 @@ mod tests {
         assert_eq!(changed(&migration, Some(&now)), subjects);
         resolve(&mut migration, Some(&now), &subjects);
         assert_eq!(changed(&migration, Some(&now)), [""; 0]);
+    }
+
+    #[test]
+    fn change_between_two_starts_stays_changed_although_the_source_undoes_it() {
+        let mut migration: Migration = serde_json::from_str(OLD_RECORD).unwrap();
+        (migration.stage, migration.fingerprints) = (super::Stage::Preparing, Fingerprints::new());
+        let (first, mut second) = (users(&["ada", "bob"]), users(&["ada"]));
+        second.insert("the user 'bob'".to_owned(), 2);
+
+        [&first, &second].into_iter().for_each(|now| super::note_start(&mut migration, now));
+
+        assert_eq!(changed(&migration, Some(&first)), ["the user 'bob'"]);
     }
 
     #[test]

@@ -15,7 +15,7 @@ use quorate_base::types::SortedSet;
 use quorate_registry::identities::{Account, IamError, IdentityKind};
 use quorate_sync::bucket_import::migration::{Migration, Stage, UNRECORDED};
 
-use super::changed_settings::identity_of;
+use super::changed_settings::{Fingerprints, identity_of, subject_of};
 use super::inventory::digest;
 
 /// The kind and the name of an identity.
@@ -114,7 +114,92 @@ pub(super) fn copies_in(
     let stands_in = |(kind, name): &Name| {
         migration.stage == Stage::Running && *kind == Policy && is_builtin(account, name)
     };
-    names.filter(|it| is_copy(account, &migration.copy_times, it) || stands_in(it)).collect()
+    let is_kept = |it: &Name| !migration.released.contains(&subject_of(it.0, &it.1));
+    names
+        .filter(|it| (is_copy(account, &migration.copy_times, it) && is_kept(it)) || stands_in(it))
+        .collect()
+}
+
+/// Records that `request` has new copies, and that the source, whose subjects are `now`, has deleted some of the
+/// `outdated` ones.
+pub(super) fn release(
+    migration: &mut Migration,
+    request: &IamImportRequest,
+    outdated: &[Name],
+    now: &Fingerprints,
+) {
+    let subjects = outdated.iter().map(|it| subject_of(it.0, &it.1));
+    migration.released.extend(subjects.filter(|it| !now.contains_key(it)));
+    let stored: SortedSet<Name> = entities(request).into_iter().map(|it| it.0).collect();
+    migration.released.retain(|it| identity_of(it).is_none_or(|it| !stored.contains(&it)));
+}
+
+/// Returns the users, groups and service accounts of `account`, each with its creation time.
+fn identities_in(account: &Account) -> Vec<(Name, UnixMillis)> {
+    let mut all = Vec::new();
+    for (kind, table) in [(User, IdentityKind::User), (Group, IdentityKind::Group)] {
+        all.extend(account.identities(table).map(|it| ((kind, it.name.clone()), it.created)));
+    }
+    let keys = account
+        .keys()
+        .filter(|it| it.user.as_ref().is_none_or(|user| !user.eq_ignore_ascii_case(&it.id)));
+    all.extend(keys.map(|it| ((AccessKey, it.id.clone()), it.created)));
+    all
+}
+
+/// Returns the last of `times` if no copy has it, so that the attempts of a failing copy share one time.
+pub(super) fn unused_time(account: &Account, times: &[UnixMillis]) -> Option<UnixMillis> {
+    let others = account.custom_policies().map(|it| it.created);
+    let mut used = identities_in(account).into_iter().map(|it| it.1).chain(others);
+    times.last().copied().filter(|last| used.all(|it| it != *last))
+}
+
+/// Describes the identities that no change of the source, whose subjects are `now`, can reach: renamed copies, and
+/// those whose originals were deleted before the record had digests.
+pub(super) fn strays_in(
+    account: &Account,
+    migration: &Migration,
+    now: &Fingerprints,
+) -> Vec<String> {
+    let copies =
+        identities_in(account).into_iter().filter(|it| migration.copy_times.contains(&it.1));
+    let is_known = |it: &String| {
+        now.contains_key(it)
+            || migration.fingerprints.contains_key(it)
+            || migration.released.contains(it)
+    };
+    let strays = copies.map(|((kind, name), _)| subject_of(kind, &name)).filter(|it| !is_known(it));
+    strays
+        .map(|it| {
+            format!("{it}: it is a copy under a name that the source lacks; check its rights")
+        })
+        .collect()
+}
+
+/// Describes the cluster's own holders of those copied policies among `subjects` that `request` does not replace.
+pub(super) fn bereft_holders(
+    account: &Account,
+    migration: &Migration,
+    request: &IamImportRequest,
+    subjects: &[String],
+) -> Vec<String> {
+    let (copies, mut found) = (copies_in(account, migration, request), Vec::new());
+    let changed = subjects
+        .iter()
+        .filter_map(|it| identity_of(it))
+        .filter(|it| it.0 == Policy && copies.contains(it));
+    for (_, name) in changed.filter(|it| request.policies.iter().all(|new| new.name != it.1)) {
+        let policy = account.policy_by_name(&name).ok().filter(|it| !it.is_builtin);
+        let holders = policy.into_iter().flat_map(|it| account.holders_of(it));
+        found.extend(holders.filter(|it| !migration.copy_times.contains(&it.created)).map(|it| {
+            format!(
+                "the {} '{}': it loses the source's policy '{name}', and may be disabled",
+                it.kind.noun(),
+                it.name
+            )
+        }));
+    }
+    found
 }
 
 /// Fails if one of `changed`, or an identity of `request`, has become a namesake since the plan was made.

@@ -11,13 +11,16 @@ use quorate_registry::identities::{Account, IdentityKind};
 use quorate_registry::settings::SettingsChange;
 use quorate_registry::{BucketRecord, RegistryError};
 use quorate_sync::bucket_import::ImportError;
-use quorate_sync::bucket_import::migration::{LossKind, Migration, Stage, UNRECORDED};
+use quorate_sync::bucket_import::migration::{LossKind, Migration, Stage};
 
 use super::bucket_plan::BucketPlan;
-use super::changed_settings::{BUCKET_SUBJECT, CONFIG_SUBJECT, begin_copy, changed, identity_of};
+use super::changed_settings::{
+    BUCKET_SUBJECT, CONFIG_SUBJECT, Fingerprints, begin_copy, changed, identity_of,
+};
 use super::inventory::Inventory;
 use super::namesakes::{
-    Name, conflicts_of, copies_in, is_builtin, note_unrecorded_copy, skip_conflicts,
+    Name, bereft_holders, conflicts_of, copies_in, is_builtin, note_unrecorded_copy, release,
+    skip_conflicts, strays_in,
 };
 use super::start::{Migrator, identity_error, owner_of};
 
@@ -71,11 +74,15 @@ impl Migrator<'_> {
         subjects: &[String],
     ) -> Result<(), ImportError> {
         let registry = self.registry();
-        let unrecorded = self.unrecorded(migration, inventory);
+        // An unreadable account proves no copy, and must not block the acceptance.
+        let (account, mut known) = (self.owner_account().ok(), migration.clone());
+        if let Some((account, plan)) = account.as_ref().zip(inventory.identities.as_ref()) {
+            note_unrecorded_copy(&mut known, account, &plan.request);
+        }
         let begin = |it: &mut Migration| {
-            unrecorded
-                .iter()
-                .for_each(|(account, plan)| note_unrecorded_copy(it, account, &plan.request));
+            if it.copy_times.is_empty() {
+                it.copy_times.clone_from(&known.copy_times);
+            }
             begin_copy(it, subjects);
         };
         self.importer.edit_migration(Stage::Running, &begin).await?;
@@ -104,17 +111,24 @@ impl Migrator<'_> {
         if has_new_config && inventory.config.restricts_origins() {
             inventory.config.apply(registry).await?;
         }
-        match &mut inventory.identities {
-            Some(plan) if has_new_config || subjects.iter().any(|it| identity_of(it).is_some()) => {
-                self.copy_identities(migration, plan, subjects).await
-            }
-            Some(plan) if subjects.is_empty() => {
-                let pending = changed(migration, Some(&inventory.fingerprints));
-                self.list_conflicts(migration, plan, &pending);
-                Ok(())
-            }
-            _ => Ok(()),
+        let (now, Some(plan)) = (&inventory.fingerprints, &mut inventory.identities) else {
+            return Ok(());
+        };
+        let pending = changed(migration, Some(now));
+        if has_new_config || subjects.iter().any(|it| identity_of(it).is_some()) {
+            self.copy_identities(&known, plan, (subjects, now)).await?;
+        } else if let Some(account) = account
+            .as_ref()
+            .filter(|_| subjects.is_empty() && pending.iter().any(|it| identity_of(it).is_some()))
+        {
+            // The operator sees the losses before accepting them.
+            narrow(plan, &known, account, &pending);
         }
+        let Some(account) = account else { return Ok(()) };
+        let mut losses = strays_in(&account, &known, now);
+        losses.extend(bereft_holders(&account, &known, &plan.request, &pending));
+        losses.into_iter().for_each(|it| inventory.lose(LossKind::Access, it));
+        Ok(())
     }
 
     fn owner_account(&self) -> Result<Arc<Account>, ImportError> {
@@ -122,35 +136,11 @@ impl Migrator<'_> {
         self.registry().account(&credential.owner).map_err(identity_error)
     }
 
-    /// Returns the identities of both sides, if version 0.4.0 began the takeover. An unreadable account proves
-    /// no copy, and must not block the acceptance.
-    fn unrecorded<'a>(
-        &self,
-        migration: &Migration,
-        inventory: &'a Inventory,
-    ) -> Option<(Arc<Account>, &'a IamPlan)> {
-        let plan = inventory
-            .identities
-            .as_ref()
-            .filter(|_| migration.fingerprints.contains_key(UNRECORDED))?;
-        Some((self.owner_account().ok()?, plan))
-    }
-
-    /// Lets the operator see the losses before accepting them. A failure must not keep the comparison from
-    /// recording the changes, and recurs in the acceptance.
-    fn list_conflicts(&self, migration: &Migration, plan: &mut IamPlan, pending: &[String]) {
-        if pending.iter().any(|it| identity_of(it).is_some())
-            && let Ok(account) = self.owner_account()
-        {
-            narrow(plan, migration, &account, pending);
-        }
-    }
-
     async fn copy_identities(
         &self,
         migration: &Migration,
         plan: &mut IamPlan,
-        subjects: &[String],
+        (subjects, now): (&[String], &Fingerprints),
     ) -> Result<(), ImportError> {
         let account = self.owner_account()?;
         let outdated = narrow(plan, migration, &account, subjects);
@@ -169,7 +159,10 @@ impl Migrator<'_> {
                 IdentityKind::Role => None,
             }));
         }
-        self.store_identities(&plan.request, account.owner(), (&outdated, &holders)).await
+        self.store_identities(&plan.request, account.owner(), (&outdated, &holders)).await?;
+        self.importer
+            .edit_migration(Stage::Running, &|it| release(it, &plan.request, &outdated, now))
+            .await
     }
 
     async fn reconfigure(
@@ -210,7 +203,7 @@ mod tests {
 
     use super::{conflicts_of, copies_in, narrow, note_unrecorded_copy};
     use crate::changed_settings::subject_of;
-    use crate::namesakes::check_copies;
+    use crate::namesakes::{bereft_holders, check_copies, release, strays_in, unused_time};
 
     /// The creation times of copies, and of the cluster's own identities.
     const COPIED: UnixMillis = UnixMillis(5);
@@ -368,6 +361,48 @@ mod tests {
         assert_eq!(["ada", "new", "bob", "Ada"].map(passes), [true, true, false, false]);
         let removed = [(User, "bob".to_owned())];
         assert!(check_copies(&account, &[COPIED], &<_>::default(), &removed).is_err());
+    }
+
+    #[test]
+    fn copy_that_the_source_has_deleted_belongs_to_the_cluster() {
+        let account = account_with(|edit| copy(edit, |edit| add_user(edit, "bob", "local-secret")));
+        let (mut migration, bob) = (migration_of(&[(User, "bob")]), [(User, "bob".to_owned())]);
+        let plan = plan_of(&json!({"users.json": {"bob": source_user("source-secret")}}));
+
+        release(&mut migration, &<_>::default(), &bob, &<_>::default());
+        assert!(copies_in(&account, &migration, &plan.request).into_iter().next().is_none());
+        release(&mut migration, &plan.request, &[], &<_>::default());
+
+        assert_eq!(Vec::from_iter(copies_in(&account, &migration, &plan.request)), bob);
+    }
+
+    #[test]
+    fn renamed_copies_and_own_holders_of_a_deleted_policy_are_listed() {
+        let account = account_with(|edit| {
+            copy(edit, |edit| {
+                add_policy(edit, "team", "s3:*");
+                add_user(edit, "bob", "source-secret");
+                add_user(edit, "renamed", "source-secret");
+            });
+            add_user(edit, "own", "local-secret");
+            for name in ["bob", "own"] {
+                edit.attach_policy(IdentityKind::User, name, &PolicyId::Custom("team".to_owned()))
+                    .unwrap();
+            }
+        });
+        let migration = migration_of(&[(Policy, "team"), (User, "bob"), (User, "ada")]);
+
+        let strays = strays_in(&account, &migration, &<_>::default());
+        let holders =
+            bereft_holders(&account, &migration, &<_>::default(), &[subject_of(Policy, "team")]);
+
+        assert!(matches!(&strays[..], [it] if it.starts_with("the user 'renamed'")), "{strays:?}");
+        assert!(matches!(&holders[..], [it] if it.starts_with("the user 'own'")), "{holders:?}");
+        let unused = UnixMillis(7);
+        assert_eq!(
+            [&[COPIED][..], &[COPIED, unused]].map(|it| unused_time(&account, it)),
+            [None, Some(unused)]
+        );
     }
 
     #[test]

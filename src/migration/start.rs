@@ -26,11 +26,11 @@ use quorate_sync::bucket_import::{ImportError, Importer};
 use quorate_sync::sites::{Placements, Sites};
 
 use super::bucket_plan::BucketPlan;
-use super::changed_settings::BUCKET_SUBJECT;
+use super::changed_settings::note_start;
 use super::inventory::{Inventory, Readers, label_of, source_of};
 use super::minio_config::MinioSettings;
 use super::namesakes::{
-    Name, check_copies, conflicts_of, copies_in, note_unrecorded_copy, skip_conflicts,
+    Name, check_copies, conflicts_of, copies_in, note_unrecorded_copy, skip_conflicts, unused_time,
 };
 
 /// The number of dropped settings that the record of a migration retains.
@@ -237,11 +237,7 @@ impl Migrator<'_> {
         }
         let mut record = Migration { selected, ..self.record_of(source, earlier, &plan) };
         record.regions.extend(inventory.regions.clone());
-        for (subject, digest) in &inventory.fingerprints {
-            if record.stage == Stage::Preparing || subject.starts_with(BUCKET_SUBJECT) {
-                record.fingerprints.entry(subject.clone()).or_insert(*digest);
-            }
-        }
+        note_start(&mut record, &inventory.fingerprints);
         let store = |current: &mut Option<Migration>| match current.as_ref() == stored.as_deref() {
             true => {
                 *current = Some(record.clone());
@@ -376,14 +372,18 @@ impl Migrator<'_> {
         owner: &OwnerId,
         (outdated, dependents): (&[Name], &[Name]),
     ) -> Result<(), ImportError> {
-        let now = self.catalog.coordinator().context().clock.wall();
+        let mut times =
+            self.importer.migration()?.map(|it| it.copy_times.clone()).unwrap_or_default();
+        let unused = unused_time(&*self.registry().account(owner).map_err(identity_error)?, &times);
+        let now = unused.unwrap_or_else(|| self.catalog.coordinator().context().clock.wall());
         let record = |stored: &mut Option<Migration>| {
-            stored.iter_mut().for_each(|it| it.copy_times.push(now));
+            stored
+                .iter_mut()
+                .filter(|it| !it.copy_times.contains(&now))
+                .for_each(|it| it.copy_times.push(now));
             Ok(())
         };
         self.importer.change_migration(&record).await?;
-        let mut times =
-            self.importer.migration()?.map(|it| it.copy_times.clone()).unwrap_or_default();
         times.push(now);
         let prepare = |edit: &mut AccountEdit<'_>| {
             edit.set_time(now);

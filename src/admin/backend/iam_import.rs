@@ -199,7 +199,9 @@ fn apply_user(edit: &mut AccountEdit<'_>, user: &ImportedUser) -> Result<(), Api
 fn apply_key(edit: &mut AccountEdit<'_>, key: &ImportedKey) -> Result<(), ApiError> {
     let user = key.user.as_deref().map(str::to_ascii_lowercase);
     // A repeated import replaces the key. `create_service_key` rejects the key of another holder.
-    if edit.key(&key.access_key_id).is_ok_and(|existing| existing.user == user) {
+    let created =
+        edit.key(&key.access_key_id).ok().filter(|it| it.user == user).map(|it| it.created);
+    if created.is_some() {
         edit.delete_key(&key.access_key_id)?;
     }
     let new = NewAccessKey {
@@ -212,5 +214,10 @@ fn apply_key(edit: &mut AccountEdit<'_>, key: &ImportedKey) -> Result<(), ApiErr
         description: key.description.clone(),
     };
     let status = if key.enabled { Status::Enabled } else { Status::Disabled };
-    changes::create_service_key(edit, new, status).map(drop)
+    // A migration recognizes its copies by their creation times.
+    let now = edit.now();
+    edit.set_time(created.unwrap_or(now));
+    let result = changes::create_service_key(edit, new, status);
+    edit.set_time(now);
+    result.map(drop)
 }

@@ -164,6 +164,9 @@ pub struct Migration {
     /// The creation times of the copied identities, which distinguish them from others with their names.
     #[serde(default)]
     pub copy_times: Vec<UnixMillis>,
+    /// The subjects of the copies that the source has deleted. They are disabled, and belong to this cluster.
+    #[serde(default)]
+    pub released: Vec<String>,
     /// The subjects that the source has changed since then.
     #[serde(default = "only_unrecorded")]
     pub changed: Vec<String>,
@@ -204,6 +207,7 @@ impl Migration {
             changed,
             leftovers,
             drive_losses,
+            released: Vec::new(),
             compared: None,
         }
     }
