@@ -362,6 +362,8 @@ def test_access_that_was_taken_away_later_returns_only_on_request(archive: Archi
         output = archive.run(new, "restore", "--to", before, *flags, code=code)
         assert ("the user former" in output) == (code == 3)
         assert [reads(new, key, bucket) for bucket, key in callers.items()] == [code == 0] * 2
+        # A repetition keeps what the cluster has.
+        assert ("nothing, although" in archive.run(new, "restore", "--to", before, code=3)) == (code == 0)
 
 
 @pytest.mark.lengthy

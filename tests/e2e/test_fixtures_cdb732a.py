@@ -229,7 +229,8 @@ def test_a_backup_continues_with_its_pending_changes(backup: tuple[Clusters, Fac
     clusters.run(node, "restore", "archived", "--as", "present", "--to", "latest")
     assert read(node.s3(), "present", "pending") == b"pending"
     assert_same(stored.current_objects(node, key, "present"), stored.current_objects(node, key, "archived"))
-    clusters.run(node, "restore", "archived", "--as", "past", "--to", facts["good"])
+    output = clusters.run(node, "restore", "archived", "--as", "past", "--to", facts["good"], code=3)
+    assert "bucket past lacks its policy" in output
     assert_same(stored.current_objects(node, key, "past"), facts["current"]["archived"])
 
 

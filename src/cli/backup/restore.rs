@@ -83,9 +83,6 @@ struct Summary {
     dry_run: bool,
     /// The time of the restored settings; `None` if only a bucket is restored.
     settings_from: Option<String>,
-    /// Whether single buckets get their settings, which a backup of version 0.4.0 cannot give them.
-    #[serde(skip)]
-    has_settings: bool,
     buckets: Vec<Job>,
     /// The buckets from the archive.
     archived: Vec<RestoreStatus>,
@@ -201,8 +198,7 @@ fn render(summary: &Summary) -> String {
             "Next: unless this is a drill, replace exposed keys, and run 'quorate backup setup --replace'\n"
                 .to_owned()
         }
-        (false, None) if summary.buckets.is_empty() || summary.has_settings => String::new(),
-        (false, None) => "The bucket's other settings were not restored.\n".to_owned(),
+        (false, None) => String::new(),
     };
     escape_lines(&text).to_string()
 }
@@ -304,8 +300,8 @@ impl RestoreArgs {
         let mut restores = pair.local.admin.get(endpoints::LIST_RESTORES).await?.into_iter();
         let name = self.new_name.as_ref().or(self.bucket.as_ref());
         let own = restores.find(|it| {
-            name.is_none_or(|name| *name == it.bucket)
-                && (it.state != RestoreState::Finished || self.resume_lifecycle)
+            name.map_or(it.with_settings, |name| *name == it.bucket)
+                && ((it.is_latest && it.state != RestoreState::Finished) || self.resume_lifecycle)
         });
         Ok(own.map(|it| UnixMillis(it.saved_unix_ms)))
     }
@@ -318,6 +314,7 @@ impl RestoreArgs {
     ) -> anyhow::Result<RestoreBackupRequest> {
         Ok(RestoreBackupRequest {
             passphrase: self.pair.access.passphrase()?,
+            is_latest: self.to == LATEST,
             later_commit: past.later.as_ref().map(|it| it.name.to_string()),
             last_commits: past.last_commits.clone(),
             undo_revocations: self.undo_revocations,
@@ -344,7 +341,7 @@ impl Past {
     async fn later_manifest(&self, pair: &Pair) -> anyhow::Result<Option<Manifest>> {
         match &self.later {
             Some(it) => Ok(Some(Manifest::read(&it.provider, &it.commit).await?)),
-            None => pair.inventory.latest_manifest().await,
+            None => pair.inventory.manifest(None).await,
         }
     }
 
@@ -413,6 +410,10 @@ impl Past {
             summary.doubts = doubts(snapshot, time, &archived, parts);
         }
         summary.doubts.extend(summary.buckets.iter().filter_map(|it| it.doubt.clone()));
+        let lacks_settings = summary.buckets.iter().filter(|_| !restore.has_settings);
+        summary.doubts.extend(lacks_settings.map(|it| {
+            format!("bucket {} lacks its policy and other settings, because version 0.4.0 saved it; set any Deny statements again", it.bucket)
+        }));
         let doubt = self.doubt.iter().filter(|_| !args.in_place && !args.undo_revocations);
         summary.doubts.extend(doubt.map(|it| format!("{REVOKED}: {it}")));
         Ok(archived)
@@ -497,12 +498,7 @@ pub(super) async fn run(
             cut: past.cut,
             has_settings: args.bucket.is_none() || past.snapshot.is_some(),
         },
-        Summary {
-            to: to.clone(),
-            dry_run: args.dry_run,
-            has_settings: past.snapshot.is_some(),
-            ..<_>::default()
-        },
+        Summary { to: to.clone(), dry_run: args.dry_run, ..<_>::default() },
     );
     let archived = past.plan(&restore, &mut summary).await?;
     let is_open = |job: &Job| job.state.step != Step::Finished;

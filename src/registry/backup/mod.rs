@@ -5,7 +5,7 @@ mod gaps;
 mod plan;
 mod restored;
 
-pub use crate::identities::{Withheld, withhold_later_revocations};
+pub use crate::identities::Withheld;
 pub use arrival::Arrival;
 pub use gaps::Gaps;
 pub use plan::{

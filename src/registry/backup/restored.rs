@@ -7,8 +7,12 @@
 
 use std::collections::BTreeMap;
 
+use quorate_base::env::Entropy;
+
 use crate::entries::{BucketEntry, Entry, EntryKey};
-use crate::identities::{Account, IdentityKind, account_in, is_account_row};
+use crate::identities::{
+    Account, IdentityKind, Withheld, account_in, is_account_row, withhold_later_revocations,
+};
 use crate::records::BucketName;
 use crate::service::Registry;
 use crate::settings::policy::IdentityPolicy;
@@ -141,7 +145,8 @@ impl<'a> LaterBuckets<'a> {
     }
 }
 
-/// Takes all shared access from the buckets in `entries` that `later` lacks, and describes each of them.
+/// Takes all shared access from the buckets in `entries` that `later` lacks, and describes each of them. Also
+/// names the shared buckets of which `later` has only a successor.
 pub fn close_unseen_buckets(entries: &mut [Entry], later: &[Entry]) -> Vec<String> {
     let (buckets, mut notes) = (LaterBuckets::of(later), Vec::new());
     for entry in entries {
@@ -151,6 +156,17 @@ pub fn close_unseen_buckets(entries: &mut [Entry], later: &[Entry]) -> Vec<Strin
             notes.push(format!(
                 "the last settings of bucket {} are unknown, so its grants and Allow statements are removed",
                 entry.name
+            ));
+        }
+        let (name, BucketSettings { policy, grants, acl, .. }) = (&entry.name, &entry.settings);
+        let is_replaced =
+            |all: &Vec<&BucketEntry>| all.iter().all(|it| it.created != entry.created);
+        if (policy.is_some() || !grants.is_empty() || acl.is_some())
+            && buckets.find(entry).is_some()
+            && buckets.0.get(name.as_str()).is_some_and(is_replaced)
+        {
+            notes.push(format!(
+                "bucket {name} was created again later, and only its successor's restrictions are known; check its policy and grants"
             ));
         }
     }
@@ -204,12 +220,62 @@ fn denials_in(account: &Account, old: &str, new: &str) -> Vec<String> {
     found
 }
 
+/// Returns false for a credential whose saved secret does not work here.
+fn may_give_access_of(own: &Entry, saved: &Entry) -> bool {
+    match (own, saved) {
+        (Entry::Credential(own), Entry::Credential(saved)) => {
+            is_account_row(&own.id) || own.secret == saved.secret
+        }
+        _ => true,
+    }
+}
+
+/// Applies the revocations of `later` to `entries`, and marks those that the entries `own` lack too.
+fn withhold_beside(
+    entries: &mut Vec<Entry>,
+    mut own: Vec<Entry>,
+    later: &[Entry],
+    entropy: &dyn Entropy,
+) -> Withheld {
+    let (mut all, kept) = (
+        withhold_later_revocations(entries, later, entropy),
+        withhold_later_revocations(&mut own, later, entropy),
+    );
+    // An import ends the sessions of the whole account, which this comparison does not recognize.
+    let is_kept = |it: &mut String| {
+        !it.starts_with("sessions") && (kept.revoked.contains(it) || kept.narrowed.contains(it))
+    };
+    let mut ignored = Vec::from_iter(all.revoked.extract_if(.., is_kept));
+    ignored.extend(all.narrowed.extract_if(.., is_kept));
+    all.narrowed.extend(ignored.iter().map(|it| {
+        let change = it.split_once(", so ").map_or(it.as_str(), |it| it.0);
+        format!(
+            "nothing, although {change}: this cluster already gives that access, so revoke it here"
+        )
+    }));
+    all
+}
+
 impl Registry {
     /// Takes the access from the buckets in `entries` that they no longer give in this cluster.
     pub fn withhold_local_revocations(&self, entries: &mut [Entry]) -> Vec<String> {
         let keys = entries.iter().map(Entry::key).filter(|it| matches!(it, EntryKey::Bucket(_)));
         let local = Vec::from_iter(keys.filter_map(|key| self.entry(&key).entry));
         withhold_bucket_access(entries, &local)
+    }
+
+    /// Works like [`withhold_later_revocations`] for an import that keeps this cluster's own entries. Reports the
+    /// revocations that have no effect for that reason.
+    pub fn withhold_from_import(&self, entries: &mut Vec<Entry>, later: &[Entry]) -> Withheld {
+        let own = Vec::from_iter(
+            entries.iter().filter_map(|it| Some((it, self.entry(&it.key()).entry?))),
+        );
+        let own = own
+            .into_iter()
+            .filter(|(saved, own)| may_give_access_of(own, saved))
+            .map(|it| it.1)
+            .collect();
+        withhold_beside(entries, own, later, &*self.coordinator.context().entropy)
     }
 
     /// Works like [`denials_of_bucket`] for the entries in this node's replica.
@@ -279,6 +345,26 @@ mod tests {
         assert_eq!(notes.map(|it| it.len()), [0, 1]);
         assert_eq!(entry.settings.grants[&guest], Rights::only(Right::Read));
         assert!(!entry.settings.acl.unwrap().is_public());
+    }
+
+    #[test]
+    fn a_successor_does_not_prove_the_last_settings_of_a_shared_bucket() {
+        let entry = |created, settings| {
+            Entry::Bucket(Box::new(BucketEntry {
+                created: UnixMillis(created),
+                ..bucket(settings)
+            }))
+        };
+        let shared = || denying("Resource", &["old"]);
+        let notes = |settings, later: &[u64]| {
+            let later = Vec::from_iter(later.iter().map(|it| entry(*it, shared())));
+            super::close_unseen_buckets(&mut [entry(1, settings)], &later).len()
+        };
+
+        assert_eq!(
+            [notes(shared(), &[2]), notes(shared(), &[1, 2]), notes(<_>::default(), &[2])],
+            [1, 0, 0]
+        );
     }
 
     #[test]

@@ -256,10 +256,10 @@ impl Occasion<'_> {
             commit.note_deletions(
                 head.buckets.iter().filter(|it| registry.bucket_by_id(it.id).is_none()),
             );
+            commit.follow_namesakes(&|name| Some(registry.bucket(name)?.id));
             (commit.manifest, next.omitted) =
                 (Some(packer.add(manifest.into(), None).await?), omitted);
         }
-        commit.follow_namesakes(&|name| Some(self.catalog().registry().bucket(name)?.id));
         next.settings.1 = now;
         packer.finish().await
     }

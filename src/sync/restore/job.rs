@@ -52,6 +52,10 @@ pub struct RestoreStatus {
     pub from: String,
     /// The time of the restored commit, in Unix milliseconds.
     pub saved_unix_ms: u64,
+    /// Whether that commit was chosen for being the last one.
+    pub is_latest: bool,
+    /// Whether the bucket is part of the restore of a whole cluster.
+    pub with_settings: bool,
     /// The stage.
     pub state: RestoreState,
     /// The number of versions and entries in the whole archived bucket, and at the end that of the restored ones.

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use quorate_macros::boxed;
 use quorate_registry::backup::{
     Withheld, close_unseen_buckets, denials_of_bucket, forget_copy, pause_expiry, rename_bucket,
-    withhold_bucket_access, withhold_later_revocations,
+    withhold_bucket_access,
 };
 use quorate_registry::identities::Secret;
 use quorate_registry::settings::SettingsChange;
@@ -49,6 +49,8 @@ pub struct RestoreBackupRequest {
     pub passphrase: String,
     /// The path of the commit to restore.
     pub commit: String,
+    /// Whether that commit was chosen for being the last one.
+    pub is_latest: bool,
     /// The path of a later commit, whose revocations apply; `null` for none.
     pub later_commit: Option<String>,
     /// The paths of the last commits with buckets that were deleted later, each with their names. The revocations
@@ -234,7 +236,6 @@ impl RestoreBackupRequest {
         if self.undo_revocations || self.resume_lifecycle || self.mode != RestoreMode::New {
             return Ok((withheld, None));
         }
-        let entropy = &*replicator.catalog.coordinator().context().entropy;
         let is_wanted = |entry: &mut Entry| {
             let mut names = self.buckets.iter().chain(&self.copies);
             self.with_settings
@@ -249,7 +250,7 @@ impl RestoreBackupRequest {
             // An attacker may have written that commit, and must not be able to prevent the restore.
             match (self.open(replicator, commit).await, names) {
                 (Ok(it), None) => {
-                    let found = withhold_later_revocations(&mut wanted, &it.entries, entropy);
+                    let found = registry.withhold_from_import(&mut wanted, &it.entries);
                     withheld.revoked = found.revoked;
                     withheld.narrowed.extend(found.narrowed);
                     seen.extend(it.entries);
@@ -332,6 +333,8 @@ impl RestoreBackupRequest {
                     bucket: bucket.into.clone(),
                     from,
                     saved_unix_ms,
+                    is_latest: self.is_latest,
+                    with_settings: self.with_settings,
                     items,
                     ..<_>::default()
                 },

@@ -1,6 +1,6 @@
 //! The handlers for the export and import of buckets, settings, identities and keys.
 
-use quorate_registry::backup::{Withheld, close_unseen_buckets, withhold_later_revocations};
+use quorate_registry::backup::{Withheld, close_unseen_buckets};
 use quorate_registry::{ExportError, ExportFile};
 
 use super::sites::registry_error;
@@ -46,9 +46,8 @@ async fn import(Call { control, input, .. }: Call<0, RestoreRequest>) -> ApiResu
     if let Some(later) = later {
         let later =
             registry.open_export(&later, passphrase.as_deref(), other_secret.as_ref()).await;
-        let (later, entropy) =
-            (later.map_err(export_error)?, &control.node.coordinator.context().entropy);
-        withheld = withhold_later_revocations(&mut entries, &later, &**entropy);
+        let later = later.map_err(export_error)?;
+        withheld = registry.withhold_from_import(&mut entries, &later);
         withheld.narrowed.extend(close_unseen_buckets(&mut entries, &later));
     }
     // A dry run revives nothing, so it also works while the principal is unreachable.
