@@ -17,8 +17,12 @@ use bytes::Bytes;
 use super::meta::{Family, KeyRange};
 use quorate_base::types::SortedMap;
 
-/// Maximum bytes of all entries and their keys. Exceeding it clears the cache.
+/// Maximum bytes of the ordinary entries and their keys. Exceeding it drops them all.
 const BYTES_MAX: usize = 16 << 20;
+/// Maximum bytes of the minor entries. Further ones are rejected, so that a large scan does not evict its own start.
+const MINOR_BYTES_MAX: usize = 4 << 20;
+/// The number of those rejections after which the minor entries make room for newer ones.
+const REJECTIONS_MAX: usize = 100_000;
 /// Memory overhead of an entry in bytes, excluding its keys and summary.
 const ENTRY_OVERHEAD_BYTES: usize = 256;
 /// Maximum number of concurrent writes to a scan's range. After more writes than this, the scan
@@ -32,6 +36,8 @@ pub struct ScanSummary {
     pub last: Bytes,
     /// The summary, in a format that the scan defines.
     pub text: Bytes,
+    /// Whether the entry saves only one seek. Such entries are many, and must not displace the others.
+    pub is_minor: bool,
 }
 
 /// One scan's view of the scan cache of a column family.
@@ -78,7 +84,9 @@ impl Scan {
 pub(super) struct ScanSummaries {
     /// The entries of each column family, keyed by their first row.
     summaries: SortedMap<Family, BTreeMap<Bytes, ScanSummary>>,
-    bytes: usize,
+    /// The bytes of the ordinary entries, and of the minor ones.
+    bytes: [usize; 2],
+    rejections: usize,
     scans: BTreeMap<ScanNumber, Scan>,
     scans_started: u64,
 }
@@ -124,11 +132,19 @@ impl ScanSummaries {
             return;
         };
         let (family, bytes) = (scan.family, entry_bytes(&first, &summary));
-        self.invalidate_range(family, &first, &summary.last);
-        if self.bytes + bytes > BYTES_MAX {
-            (self.summaries, self.bytes) = (SortedMap::new(), 0);
+        let (kind, limit) = if summary.is_minor { (1, MINOR_BYTES_MAX) } else { (0, BYTES_MAX) };
+        if self.bytes[kind] + bytes > limit {
+            self.rejections += kind;
+            if summary.is_minor && self.rejections < REJECTIONS_MAX {
+                return;
+            }
+            for entries in self.summaries.values_mut() {
+                entries.retain(|_, it| it.is_minor != summary.is_minor);
+            }
+            (self.bytes[kind], self.rejections) = (0, 0);
         }
-        self.bytes += bytes;
+        self.invalidate_range(family, &first, &summary.last);
+        self.bytes[kind] += bytes;
         self.summaries.entry(family).or_default().insert(first, summary);
     }
 
@@ -138,7 +154,7 @@ impl ScanSummaries {
         while let Some((begin, summary)) = summaries.range::<Bytes, _>(..=last).next_back()
             && summary.last >= *first
         {
-            self.bytes -= entry_bytes(begin, summary);
+            self.bytes[usize::from(summary.is_minor)] -= entry_bytes(begin, summary);
             summaries.remove(&begin.clone());
         }
     }
@@ -163,7 +179,11 @@ mod tests {
     }
 
     fn leave(summaries: &mut ScanSummaries, scan: ScanNumber, first: u16, last: u16) {
-        summaries.leave(scan, key(first), ScanSummary { last: key(last), text: Bytes::new() });
+        summaries.leave(
+            scan,
+            key(first),
+            ScanSummary { last: key(last), text: Bytes::new(), is_minor: false },
+        );
     }
 
     fn first_keys(summaries: &mut ScanSummaries) -> Vec<u16> {
@@ -218,7 +238,7 @@ mod tests {
         leave(&mut summaries, scan, 19, 30);
 
         assert_eq!(first_keys(&mut summaries), [0, 19, 40]);
-        assert_eq!(summaries.bytes, 3 * (ENTRY_OVERHEAD_BYTES + 4));
+        assert_eq!(summaries.bytes, [3 * (ENTRY_OVERHEAD_BYTES + 4), 0]);
     }
 
     #[test]
@@ -230,6 +250,27 @@ mod tests {
         leave(&mut summaries, scan, 900, 910);
 
         assert_eq!(first_keys(&mut summaries), [0_u16; 0]);
+    }
+
+    #[test]
+    fn minor_entries_displace_only_each_other() {
+        let mut summaries = ScanSummaries::default();
+        let (scan, room) =
+            (begin(&mut summaries, &[]), MINOR_BYTES_MAX / (ENTRY_OVERHEAD_BYTES + 4));
+        leave(&mut summaries, scan, 0, 0);
+        let leave_minor = |summaries: &mut ScanSummaries, first| {
+            summaries.leave(
+                scan,
+                key(first),
+                ScanSummary { last: key(first), text: Bytes::new(), is_minor: true },
+            );
+        };
+
+        (1..u16::MAX).for_each(|first| leave_minor(&mut summaries, first));
+        assert_eq!(first_keys(&mut summaries), Vec::from_iter((0..).take(1 + room)));
+        (0..REJECTIONS_MAX).for_each(|_| leave_minor(&mut summaries, u16::MAX));
+
+        assert_eq!(first_keys(&mut summaries), [0, u16::MAX]);
     }
 
     #[test]

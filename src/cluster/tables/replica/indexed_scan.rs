@@ -108,7 +108,7 @@ fn scan_index(
     if let Some(last) = end
         && let Ok(text) = encode_message(&keys)
     {
-        let summary = ScanSummary { last, text: Bytes::copy_from_slice(&text) };
+        let summary = ScanSummary { last, text: Bytes::copy_from_slice(&text), is_minor: false };
         cache.leave(Bytes::copy_from_slice(&range.start), summary);
     }
     Ok(())

@@ -21,6 +21,7 @@ pub(super) mod message;
 pub(super) mod mode;
 pub(super) mod node_context;
 pub(super) mod non_owned;
+mod prefix_gaps;
 pub(super) mod purge_index;
 pub(super) mod purge_watermarks;
 pub(super) mod read;

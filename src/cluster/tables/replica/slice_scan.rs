@@ -10,6 +10,7 @@ use super::digest::digest_of;
 use super::key_intervals::{KeyIntervals, scan_ranges};
 use super::local::Replica;
 use super::message::{ReadDetail, ScanRequest, ScanVisibility, SliceRequest};
+use super::prefix_gaps::GapCache;
 use super::row_format::{RowFlags, record_in};
 use super::row_key::stored_key;
 use super::scan_codec::{ROWS_VISITED_MAX, ScanItem, SliceRows, Tombstone};
@@ -139,10 +140,16 @@ struct SliceScanner<'a> {
     span: Option<(Bytes, usize)>,
     /// The sparse span in progress. A common prefix, a full run or a cached span cancels it.
     sparse: Option<SparseRecorder>,
+    gap_cache: GapCache<'a>,
+    /// The end of the common prefix that the scan has just skipped, as a stored key.
+    gap: Option<Bytes>,
     next: Option<Bytes>,
     /// The stored key at which the scan ends.
     end: Option<&'a [u8]>,
 }
+
+/// The first live row of a common prefix: its sort key, the length of the prefix, and its digest.
+type PrefixRow = (Bytes, usize, [u8; 16]);
 
 /// The tombstones visited since the last item.
 #[derive(Default)]
@@ -178,6 +185,8 @@ impl<'a> SliceScanner<'a> {
             span_cache: SpanCache::of(scan, cache),
             span: None,
             sparse: None,
+            gap_cache: GapCache::of(scan, cache),
+            gap: None,
             next,
             end: None,
         }
@@ -306,13 +315,14 @@ impl<'a> SliceScanner<'a> {
             return Visit::Stop;
         }
         self.visited += 1;
+        let gap = self.gap.take();
         let deleted = match RowFlags::of(value).presence {
             Presence::Live => false,
             Presence::Hidden => self.scan.visibility == ScanVisibility::Ordinary,
             Presence::Deleted => true,
         };
         let record = record_in(value);
-        let prefix = self.common_prefix(sort);
+        let prefix = self.prefix_length(sort);
         if prefix.is_some() {
             self.sparse = None;
         }
@@ -325,19 +335,45 @@ impl<'a> SliceScanner<'a> {
         }
         self.span = None;
         self.counted += usize::from(!deleted || !self.accepts_runs);
-        if let Some(prefix) = prefix {
-            self.bytes += sort.len() + prefix.len() + ITEM_BYTES;
-            let mut seek = base.to_vec();
-            seek.extend_from_slice(&prefix);
-            self.items.push(ScanItem::Prefix {
-                witness: Bytes::copy_from_slice(sort),
-                digest: digest_of(record),
-                prefix,
-            });
-            return quorate_store::next_prefix(&seek).map_or(Visit::Stop, Visit::Seek);
+        if let Some(length) = prefix {
+            let (witness, digest) = (self.copy(sort), digest_of(record));
+            if let Some(start) = gap {
+                self.gap_cache.insert(start, [base, sort].concat().into(), digest);
+            }
+            return self.emit_prefixes(base, (witness, length, digest));
         }
         self.emit_row(sort, record, if deleted { Tombstone::Deleted } else { Tombstone::Live });
         Visit::Next
+    }
+
+    /// Emits a common prefix, and those that cached gaps show to follow it.
+    fn emit_prefixes(&mut self, base: &[u8], mut row: PrefixRow) -> Visit {
+        loop {
+            let (witness, length, digest) = row;
+            let prefix = witness.slice(..length);
+            let end = quorate_store::next_prefix(&[base, &prefix].concat());
+            self.bytes += witness.len() + length + ITEM_BYTES;
+            self.items.push(ScanItem::Prefix { witness, digest, prefix });
+            let Some(end) = end else { return Visit::Stop };
+            let Some(next) = self.prefix_at(base, &end) else {
+                self.gap = Some(Bytes::copy_from_slice(&end));
+                return Visit::Seek(end);
+            };
+            if self.is_full() || self.visited >= ROWS_VISITED_MAX {
+                self.next = Some(next.0);
+                return Visit::Stop;
+            }
+            (self.visited, self.counted, row) = (self.visited + 1, self.counted + 1, next);
+        }
+    }
+
+    /// Returns the first row at or after the stored key `start`, if the cache shows it to be in a common prefix.
+    fn prefix_at(&self, base: &[u8], start: &[u8]) -> Option<PrefixRow> {
+        let is_within = |key: &Bytes| self.end.is_none_or(|end| key[..] < *end);
+        let (key, digest) = self.gap_cache.get(start).filter(|it| is_within(&it.0))?;
+        let sort = key.strip_prefix(base)?;
+        let length = self.prefix_length(sort)?;
+        Some((key.slice_ref(sort), length, digest))
     }
 
     fn emit_row(&mut self, sort: &[u8], record: &[u8], tombstone: Tombstone) {
@@ -373,18 +409,22 @@ impl<'a> SliceScanner<'a> {
         self.buffer.split().freeze()
     }
 
-    fn common_prefix(&self, sort: &[u8]) -> Option<Bytes> {
-        common_prefix(sort, &self.scan.prefix, self.scan.delimiter.as_deref())
+    fn prefix_length(&self, sort: &[u8]) -> Option<usize> {
+        prefix_length(sort, &self.scan.prefix, self.scan.delimiter.as_deref())
     }
+}
+
+fn prefix_length(sort: &[u8], prefix: &[u8], delimiter: Option<&[u8]>) -> Option<usize> {
+    let delimiter = delimiter.filter(|delimiter| !delimiter.is_empty())?;
+    let rest = sort.strip_prefix(prefix)?;
+    let at = rest.windows(delimiter.len()).position(|window| window == delimiter)?;
+    Some(prefix.len() + at + delimiter.len())
 }
 
 /// Returns the common prefix of `sort`, which extends through the first delimiter after `prefix`.
 #[must_use]
 pub(crate) fn common_prefix(sort: &[u8], prefix: &[u8], delimiter: Option<&[u8]>) -> Option<Bytes> {
-    let delimiter = delimiter.filter(|delimiter| !delimiter.is_empty())?;
-    let rest = sort.strip_prefix(prefix)?;
-    let at = rest.windows(delimiter.len()).position(|window| window == delimiter)?;
-    Some(Bytes::copy_from_slice(&sort[..prefix.len() + at + delimiter.len()]))
+    prefix_length(sort, prefix, delimiter).map(|length| Bytes::copy_from_slice(&sort[..length]))
 }
 
 #[cfg(test)]
@@ -564,6 +604,17 @@ mod tests {
     }
 
     #[test]
+    fn repeated_listing_of_folders_visits_one_row() {
+        let (rows, cache) = (rows_of(&[(5, 3, true); 40]), MemoryScanCache::default());
+        let scan = ScanRequest { prefix: "k/".into(), delimiter: Some("/".into()), ..digests() };
+
+        let [first, second] = [(); 2].map(|()| scan_rows(&rows, &scan, &entries(100), &cache));
+
+        assert_eq!((first.1, second.1, first.0.items.len()), (40, 1, 40));
+        assert_eq!(first.0, second.0);
+    }
+
+    #[test]
     fn cached_span_does_not_extend_a_scan_beyond_its_prefix() {
         let (rows, cache) =
             (rows_of(&[(100, 0, false), (400, 0, false)]), MemoryScanCache::default());
@@ -600,6 +651,27 @@ mod tests {
                 let (prefix, delimiter) = ("k/".into(), Some("/".into()));
                 let scan = ScanRequest { prefix, delimiter, visibility, want, ..digests() };
                 let slice = SliceRequest { from: format!("k/{from:02}").into(), ..entries(limit) };
+
+                let with_cache = scan_rows(&rows, &scan, &slice, &cache).0;
+
+                prop_assert_eq!(with_cache, scan_rows(&rows, &scan, &slice, &MemoryScanCache::default()).0);
+            }
+        }
+
+        #[test]
+        fn cached_gaps_do_not_change_results(
+            groups in prop::collection::vec((0..3_usize, 1..6_usize, 0..8_u8), 40),
+            requests in prop::collection::vec((0..3_usize, any::<bool>(), 1..40_u32, 0..20_u8), 24),
+        ) {
+            // Most groups are live folders.
+            let groups = groups.iter().map(|&(count, kind, odd)| (count, kind.min(3), odd > 0));
+            let (rows, cache) = (rows_of(&Vec::from_iter(groups)), MemoryScanCache::default());
+            for (view, is_ordinary, limit, from) in requests {
+                let (prefix, delimiter) = [("k/", "/"), ("k/1", "/"), ("k/", "/0")][view];
+                let visibility = if is_ordinary { ScanVisibility::Ordinary } else { ScanVisibility::All };
+                let from = format!("k/{from:02}").max(prefix.to_owned()).into();
+                let (prefix, delimiter) = (prefix.into(), Some(delimiter.into()));
+                let (scan, slice) = (ScanRequest { prefix, delimiter, visibility, ..digests() }, SliceRequest { from, ..entries(limit) });
 
                 let with_cache = scan_rows(&rows, &scan, &slice, &cache).0;
 

@@ -119,7 +119,7 @@ impl<'a> SpanCache<'a> {
 
     /// Returns the cached span that starts at the stored key `first`.
     pub(super) fn get(&self, first: &[u8]) -> Option<TombstoneSpan> {
-        let ScanSummary { last, text } = self.cache.find(first)?;
+        let ScanSummary { last, text, .. } = self.cache.find(first)?;
         let mut rest = text.strip_prefix(&self.parameters[..])?;
         let rows = usize::try_from(rest.try_get_u64().ok()?).ok()?;
         let length = usize::try_from(rest.try_get_u64().ok()?).ok()?;
@@ -142,6 +142,9 @@ impl<'a> SpanCache<'a> {
             text.put_slice(&digest);
             text.put_slice(&sort);
         }
-        self.cache.leave(first, ScanSummary { last, text: text.into_boxed_slice().into() });
+        self.cache.leave(
+            first,
+            ScanSummary { last, text: text.into_boxed_slice().into(), is_minor: false },
+        );
     }
 }
