@@ -13,7 +13,7 @@
 //! - *A chunk that must be moved is corrupt.* Its segment is retained, and the extent is queued for
 //!   repair.
 //! - *Writes stop after many deletions.* RocksDB would keep the deleted rows, so the worker compacts
-//!   them once the metadata store is quiet.
+//!   them once the metadata store is quiet. While clients read, those steps get a tenth of the time.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -25,6 +25,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use quorate_base::env::{Backlog, Monotonic, NextStep, Step, TaskHandle, Worker, blocking, log};
+use quorate_base::ring::Member;
 use quorate_base::types::{DiskId, SortedMap};
 use quorate_macros::boxed;
 use quorate_store::{
@@ -68,6 +69,12 @@ const QUIET_PERIOD: Duration = Duration::from_secs(120);
 /// The metadata store is quiet once it has taken `ROWS_QUIET_PERIOD` to write `BUSY_ROWS` rows.
 const BUSY_ROWS: u64 = 16_384;
 const ROWS_QUIET_PERIOD: Duration = Duration::from_secs(30);
+
+/// The pause after a compaction of rows, as a multiple of its duration, while there are clients. A step
+/// occupies a core for seconds, so the pacer's short pauses do not protect them.
+const ROW_PAUSE_FACTOR: u32 = 9;
+/// The pause grows for each further group of this many disks in a server, because they share its cores.
+const DISKS_PER_PAUSE: usize = 4;
 
 /// The number of times that unchanged rows are compacted. Attempts fail if the disk lacks space.
 const ROW_ATTEMPTS_MAX: u8 = 3;
@@ -282,10 +289,28 @@ impl DiskCompactor {
             if dead == 0 || !may_progress || !may_compact {
                 return Ok(());
             }
+            let (clock, activity) =
+                (self.context.clock(), self.context.coordinator.context().activity());
+            let (started, requests) = (clock.monotonic(), activity.requests());
             may_progress = replica.rows().scan_with(|meta| meta.reclaim()).await?;
-            let pause = replica.pacer().pause_for(Backlog::Compaction);
-            self.context.clock().sleep(pause.max(PAUSE_MIN)).await;
+            let (took, mut pause) =
+                (clock.monotonic().since(started), replica.pacer().pause_for(Backlog::Compaction));
+            if may_progress
+                && activity.requests() != requests
+                && node_used_percent(&self.context).await? < LOW_SPACE_PERCENT
+            {
+                pause = pause.max(took.saturating_mul(self.row_pause_factor()));
+            }
+            clock.sleep(pause.max(PAUSE_MIN)).await;
         }
+    }
+
+    fn row_pause_factor(&self) -> u32 {
+        let coordinator = &self.context.coordinator;
+        let is_local = |it: &&Member| coordinator.transport().is_local(it.node);
+        let disks =
+            coordinator.layout().map_or(0, |it| it.members().iter().filter(is_local).count());
+        ROW_PAUSE_FACTOR * u32::try_from(disks.div_ceil(DISKS_PER_PAUSE).max(1)).unwrap_or(1)
     }
 
     fn report_backlog(&self) {
