@@ -6,13 +6,15 @@
 //!    records a time before each copy, and creates the identities with that time, so their names prove nothing.
 //! 2. It attaches no namesake to a copy, except a policy that is identical to the source's.
 
+use std::sync::Arc;
+
 use quorate_admin::admin_api::ImportedKind::{AccessKey, Group, Policy, User};
 use quorate_admin::admin_api::{
     IamImportRequest, IamPlan, ImportedGroup, ImportedKind, ImportedPolicy, RejectedEntity,
 };
 use quorate_base::env::UnixMillis;
 use quorate_base::types::SortedSet;
-use quorate_registry::identities::{Account, IamError, IdentityKind};
+use quorate_registry::identities::{Account, IamError, Identity, IdentityKind};
 use quorate_sync::bucket_import::migration::{Migration, Stage, UNRECORDED};
 
 use super::changed_settings::{Fingerprints, identity_of, subject_of};
@@ -53,7 +55,7 @@ fn is_copy(account: &Account, times: &[UnixMillis], identity: &Name) -> bool {
 
 /// Returns whether `name` stands for a built-in policy, which `account` does not hide.
 pub(super) fn is_builtin(account: &Account, name: &str) -> bool {
-    account.policy_by_name(name).is_ok_and(|it| it.is_builtin)
+    account.policy_by_name(name).is_ok_and(|it| it.is_builtin && it.name == name)
 }
 
 fn has_policy(account: &Account, policy: &ImportedPolicy) -> bool {
@@ -134,7 +136,7 @@ pub(super) fn release(
     migration.released.retain(|it| identity_of(it).is_none_or(|it| !stored.contains(&it)));
 }
 
-/// Returns the users, groups and service accounts of `account`, each with its creation time.
+/// Returns the users, groups, service accounts and policies of `account`, each with its creation time.
 fn identities_in(account: &Account) -> Vec<(Name, UnixMillis)> {
     let mut all = Vec::new();
     for (kind, table) in [(User, IdentityKind::User), (Group, IdentityKind::Group)] {
@@ -144,13 +146,13 @@ fn identities_in(account: &Account) -> Vec<(Name, UnixMillis)> {
         .keys()
         .filter(|it| it.user.as_ref().is_none_or(|user| !user.eq_ignore_ascii_case(&it.id)));
     all.extend(keys.map(|it| ((AccessKey, it.id.clone()), it.created)));
+    all.extend(account.custom_policies().map(|it| ((Policy, it.name.clone()), it.created)));
     all
 }
 
 /// Returns the last of `times` if no copy has it, so that the attempts of a failing copy share one time.
 pub(super) fn unused_time(account: &Account, times: &[UnixMillis]) -> Option<UnixMillis> {
-    let others = account.custom_policies().map(|it| it.created);
-    let mut used = identities_in(account).into_iter().map(|it| it.1).chain(others);
+    let mut used = identities_in(account).into_iter().map(|it| it.1);
     times.last().copied().filter(|last| used.all(|it| it != *last))
 }
 
@@ -176,27 +178,39 @@ pub(super) fn strays_in(
         .collect()
 }
 
-/// Describes the cluster's own holders of those copied policies among `subjects` that `request` does not replace.
-pub(super) fn bereft_holders(
+/// Describes the cluster's own identities that depend on a copy among `subjects`, unless `request` merely updates
+/// that copy.
+pub(super) fn own_dependents(
     account: &Account,
     migration: &Migration,
     request: &IamImportRequest,
     subjects: &[String],
 ) -> Vec<String> {
     let (copies, mut found) = (copies_in(account, migration, request), Vec::new());
-    let changed = subjects
-        .iter()
-        .filter_map(|it| identity_of(it))
-        .filter(|it| it.0 == Policy && copies.contains(it));
-    for (_, name) in changed.filter(|it| request.policies.iter().all(|new| new.name != it.1)) {
-        let policy = account.policy_by_name(&name).ok().filter(|it| !it.is_builtin);
-        let holders = policy.into_iter().flat_map(|it| account.holders_of(it));
-        found.extend(holders.filter(|it| !migration.copy_times.contains(&it.created)).map(|it| {
-            format!(
-                "the {} '{}': it loses the source's policy '{name}', and may be disabled",
-                it.kind.noun(),
-                it.name
-            )
+    let is_own = |it: &Identity| {
+        let kind = if it.kind == IdentityKind::Group { Group } else { User };
+        it.kind == IdentityKind::Role || !copies.contains(&(kind, it.name.clone()))
+    };
+    for (kind, name) in
+        subjects.iter().filter_map(|it| identity_of(it)).filter(|it| copies.contains(it))
+    {
+        let mut affected: Vec<&Arc<Identity>> = Vec::new();
+        if kind == Policy
+            && (is_builtin(account, &name) || request.policies.iter().all(|it| it.name != name))
+        {
+            affected.extend(
+                account.policy_by_name(&name).into_iter().flat_map(|it| account.holders_of(it)),
+            );
+        } else if kind == Group && !request.groups.iter().any(|it| it.name == name && it.enabled) {
+            affected.extend(account.identity(IdentityKind::Group, &name));
+        }
+        // A disabled group denies everything to its members.
+        let groups =
+            Vec::from_iter(affected.iter().copied().filter(|it| it.kind == IdentityKind::Group));
+        affected.extend(groups.into_iter().flat_map(|it| account.members(it)));
+        found.extend(affected.into_iter().filter(|it| is_own(it)).map(|it| {
+            let (own, changed) = (it.kind.noun(), subject_of(kind, &name));
+            format!("the {own} '{}': it depends on {changed}, which the source has changed; check its rights", it.name)
         }));
     }
     found

@@ -19,7 +19,7 @@ use super::changed_settings::{
 };
 use super::inventory::Inventory;
 use super::namesakes::{
-    Name, bereft_holders, conflicts_of, copies_in, is_builtin, note_unrecorded_copy, release,
+    Name, conflicts_of, copies_in, is_builtin, note_unrecorded_copy, own_dependents, release,
     skip_conflicts, strays_in,
 };
 use super::start::{Migrator, identity_error, owner_of};
@@ -126,7 +126,7 @@ impl Migrator<'_> {
         }
         let Some(account) = account else { return Ok(()) };
         let mut losses = strays_in(&account, &known, now);
-        losses.extend(bereft_holders(&account, &known, &plan.request, &pending));
+        losses.extend(own_dependents(&account, &known, &plan.request, &pending));
         losses.into_iter().for_each(|it| inventory.lose(LossKind::Access, it));
         Ok(())
     }
@@ -203,7 +203,7 @@ mod tests {
 
     use super::{conflicts_of, copies_in, narrow, note_unrecorded_copy};
     use crate::changed_settings::subject_of;
-    use crate::namesakes::{bereft_holders, check_copies, release, strays_in, unused_time};
+    use crate::namesakes::{check_copies, own_dependents, release, strays_in, unused_time};
 
     /// The creation times of copies, and of the cluster's own identities.
     const COPIED: UnixMillis = UnixMillis(5);
@@ -394,7 +394,7 @@ mod tests {
 
         let strays = strays_in(&account, &migration, &<_>::default());
         let holders =
-            bereft_holders(&account, &migration, &<_>::default(), &[subject_of(Policy, "team")]);
+            own_dependents(&account, &migration, &<_>::default(), &[subject_of(Policy, "team")]);
 
         assert!(matches!(&strays[..], [it] if it.starts_with("the user 'renamed'")), "{strays:?}");
         assert!(matches!(&holders[..], [it] if it.starts_with("the user 'own'")), "{holders:?}");
@@ -403,6 +403,24 @@ mod tests {
             [&[COPIED][..], &[COPIED, unused]].map(|it| unused_time(&account, it)),
             [None, Some(unused)]
         );
+    }
+
+    #[test]
+    fn own_members_and_holders_of_a_built_in_policy_are_listed() {
+        let account = account_with(|edit| {
+            copy(edit, |edit| drop(edit.create_like_minio(IdentityKind::Group, "staff")));
+            add_user(edit, "own", "local-secret");
+            edit.add_member("staff", "own").unwrap();
+        });
+        let names = [(Group, "staff"), (Policy, "readwrite"), (Policy, "ReadWrite")];
+        let (migration, plan) =
+            (migration_of(&names), plan_with_holder("readwrite", "s3:GetObject"));
+
+        let listed = names.map(|it| {
+            own_dependents(&account, &migration, &plan.request, &[subject_of(it.0, it.1)]).len()
+        });
+
+        assert_eq!(listed, [1, 1, 0]);
     }
 
     #[test]
