@@ -403,13 +403,25 @@ def test_a_bucket_that_was_deleted_twice_returns_with_its_last_restrictions(arch
     archive.run(old, "restore", "photos", "--to", before)
     archive.save(old)
     old.cli("backup", "stop")
-    archive.run(old, "setup", "--bucket", "other")
+    archive.run(old, "setup", "other")
     old.s3().delete_bucket_policy(**PHOTOS)
     archive.save(old)
     delete()
 
     assert "Withheld" in archive.run(old, "restore", "photos", "--to", before, code=3)
     assert attempt(old.s3().get_bucket_policy, **PHOTOS) == {"Error": 404} and contents(old.s3(), "photos") == GOOD
+
+
+@pytest.mark.lengthy
+def test_a_restore_names_the_identities_that_the_cluster_keeps(archive: Archive, new_node: NewNode) -> None:
+    old, new = archive.production, new_node()
+    old.cli("user", "create", "saved")
+    archive.run(old, "setup")
+    new.cli("user", "create", "local")
+
+    output = archive.run(new, "restore", "--to", "latest", code=3)
+
+    assert "keeps its own identities" in output
 
 
 @pytest.mark.lengthy

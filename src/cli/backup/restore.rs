@@ -260,7 +260,10 @@ impl RestoreArgs {
             Err(error) if error.is_transient() => return Err(error.into()),
             Err(error) => (None, Some(error.to_string())),
             Ok(later) => {
-                let doubt = later.as_ref().and_then(|it| it.doubts.first().cloned());
+                let rival = later.as_ref().and_then(|it| history.rival_of(&it.name)).map(|it| {
+                    format!("two clusters wrote this archive; if the later one was a drill, add --lineage {}", it.lineage)
+                });
+                let doubt = later.as_ref().and_then(|it| it.doubts.first().cloned()).or(rival);
                 (later, doubt)
             }
         };
@@ -332,6 +335,26 @@ impl RestoreArgs {
             dry_run: stage == Stage::Check,
             ..RestoreBackupRequest::default()
         })
+    }
+}
+
+impl Restore<'_> {
+    /// Names the saved identities that do not replace this cluster's own. Those of a repeated restore differ from the
+    /// backup by its revocations and its temporary keys.
+    #[boxed]
+    async fn kept_identities(
+        &self,
+        entries: &[RestoredEntry],
+        copies: &[Job],
+    ) -> anyhow::Result<Vec<String>> {
+        let restores = self.pair.local.admin.get(endpoints::LIST_RESTORES).await?;
+        let is_first = !restores.iter().any(|it| it.with_settings)
+            && copies.iter().all(|it| it.state.id.is_none());
+        let kept = entries
+            .iter()
+            .filter(|it| it.action == RestoreAction::Keep && it.entry.starts_with("identities"));
+        let kept = kept.filter(|_| is_first || self.args.undo_revocations);
+        Ok(kept.map(|it| format!("this cluster keeps its own {}", it.entry)).collect())
     }
 }
 
@@ -451,16 +474,23 @@ impl Past {
                     pair.preview(files, args.pair.access.passphrase()?).await
                 };
                 let withholding = async {
-                    let later = self.later_manifest(pair).await?.filter(|_| !args.undo_revocations);
+                    let later = if args.undo_revocations {
+                        None
+                    } else {
+                        self.later_manifest(pair).await?
+                    };
                     preview(later.map(|it| it.export)).await
                 };
                 // An attacker may have written the later one, and must not be able to prevent the restore.
                 let (plan, request) = match Box::pin(withholding).await {
                     Ok(checked) => checked,
-                    Err(error) => {
+                    Err(error)
+                        if dry_run || summary.doubts.iter().any(|it| it.starts_with(REVOKED)) =>
+                    {
                         summary.doubts.extend(dry_run.then(|| format!("{REVOKED}: {error:#}")));
                         Box::pin(preview(None)).await?
                     }
+                    Err(error) => return Err(error),
                 };
                 if !dry_run {
                     pair.local.admin.call(endpoints::IMPORT_CLUSTER, [], &request).await?;
@@ -470,13 +500,10 @@ impl Past {
         };
         summary.withheld.clone_from(&settings.withheld);
         summary.narrowed.clone_from(&settings.narrowed);
-        let is_kept = |it: &&RestoredEntry| {
-            it.action == RestoreAction::Keep && it.entry.starts_with("identities")
-        };
-        let kept =
-            settings.entries.iter().filter(is_kept).filter(|_| dry_run && args.undo_revocations);
-        summary.doubts.extend(kept.map(|it| format!("this cluster keeps its own {}", it.entry)));
         if dry_run && has_settings {
+            summary
+                .doubts
+                .extend(restore.kept_identities(&settings.entries, &summary.buckets).await?);
             show(export::render_entries(&settings).trim_end());
         }
         Ok(())

@@ -138,10 +138,14 @@ impl<'a> LaterBuckets<'a> {
         Self(buckets)
     }
 
-    /// Returns the later form of a bucket. A restore changes its date, so one with the same owner counts too.
+    /// Returns the later form of a bucket. A restore changes its date, so one that has had the same owner counts too.
     fn find(&self, bucket: &BucketEntry) -> Option<&'a BucketEntry> {
         let mut namesakes = self.0.get(bucket.name.as_str())?.iter().copied();
-        namesakes.find(|it| it.created == bucket.created || it.owner == bucket.owner)
+        namesakes.find(|it| {
+            it.created == bucket.created
+                || it.owner == bucket.owner
+                || it.settings.former_owners.contains_key(&bucket.owner)
+        })
     }
 }
 

@@ -340,6 +340,13 @@ impl RestoreBackupRequest {
                 },
             };
             let job = self.continued(registry, job)?;
+            if has_withheld && !job.has_withheld {
+                let doubt = format!(
+                    "bucket {} is from a restore that withheld nothing, and keeps its access",
+                    bucket.into
+                );
+                prepared.doubt.get_or_insert(doubt);
+            }
             let entry = Entry::Bucket(Box::new(entry));
             prepared.entries.retain(|it| it.key() != entry.key());
             prepared.entries.extend(job.id.is_none().then_some(entry));
