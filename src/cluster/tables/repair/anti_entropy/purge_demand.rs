@@ -5,8 +5,8 @@
 //! partition is *settled*, and its fence stays where it is. Omitting a purge is always safe.
 //!
 //! # Failure handling
-//! - *A replica restarts and forgets a request.* It is unsettled until its next purge, and the
-//!   orphan scanner repeats the request in each pass.
+//! - *A replica restarts and forgets a request.* The orphan scanner repeats the request in each
+//!   pass.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -88,28 +88,27 @@ impl Repair {
         }
         self.request_sweeps()?;
         if !replica.activity.is_purge_requested(partition) {
-            Box::pin(self.look_for_deleted_buckets(partition)).await?;
+            Box::pin(self.look_for_deleted_buckets(partition)).await;
         }
         Ok(!replica.activity.awaits_purge(partition) && !self.has_promises(scope).await?)
     }
 
-    /// Makes a sweep that only reads, and requests a purge if it finds a row. Every partition awaits a sweep
+    /// Makes a sweep that only reads, and requests a purge if it finds a row or fails. Every partition awaits a sweep
     /// after a start, and a purge would cost two syncs on each of its replicas.
-    async fn look_for_deleted_buckets(&self, partition: Partition) -> Result<(), ReplicationError> {
+    async fn look_for_deleted_buckets(&self, partition: Partition) {
         let replica = self.coordinator.replica();
         if !replica.activity.begin_sweep(partition) {
-            return Ok(());
+            return;
         }
         for table in TableId::SHARDED.into_iter().filter(|table| table.is_index()) {
             let page =
                 self.select((partition, table), Selection::DeletedBuckets, Bytes::new()).await;
-            if !page.as_ref().is_ok_and(|it| it.rows.is_empty() && it.next.is_none()) {
+            if !page.is_ok_and(|it| it.rows.is_empty() && it.next.is_none()) {
                 replica.activity.request_sweep(partition);
                 replica.request_purge(partition);
-                return page.map(drop);
+                return;
             }
         }
-        Ok(())
     }
 
     /// Returns whether the partition may have promises without a record.
