@@ -178,8 +178,48 @@ pub(super) fn strays_in(
         .collect()
 }
 
-/// Describes the cluster's own identities that depend on a copy among `subjects`, unless `request` merely updates
-/// that copy.
+/// Returns the identities whose rights or members change if `request` replaces or withdraws the copy `changed`.
+fn dependents_of<'a>(
+    account: &'a Account,
+    request: &IamImportRequest,
+    (kind, name): &Name,
+) -> Vec<(&'static str, &'a String, UnixMillis)> {
+    let (mut holders, mut others) = (Vec::<&Arc<Identity>>::new(), Vec::new());
+    match kind {
+        Policy
+            if is_builtin(account, name) || request.policies.iter().all(|it| it.name != *name) =>
+        {
+            holders.extend(
+                account.policy_by_name(name).into_iter().flat_map(|it| account.holders_of(it)),
+            );
+        }
+        Group | User => {
+            let table = if *kind == Group { IdentityKind::Group } else { IdentityKind::User };
+            let Ok(copy) = account.identity(table, name) else { return others };
+            // The copy gets the source's groups and policies in place of all that it has.
+            others.extend(account.groups_of(copy).map(|it| (Group.noun(), &it.name, it.created)));
+            let attached = account.attached_to(copy).filter(|it| !it.is_builtin);
+            others.extend(attached.map(|it| (Policy.noun(), &it.name, it.created)));
+            if *kind == Group && !request.groups.iter().any(|it| it.name == *name && it.enabled) {
+                holders.extend(account.members(copy));
+            } else if *kind == User
+                && !request.users.iter().any(|it| it.name == *name && it.enabled)
+            {
+                let keys = account.keys_of(Some(name)).filter(|it| it.id != *name);
+                others.extend(keys.map(|it| (AccessKey.noun(), &it.id, it.created)));
+            }
+        }
+        Policy | AccessKey => {}
+    }
+    // A disabled group denies everything to its members.
+    let groups =
+        Vec::from_iter(holders.iter().copied().filter(|it| it.kind == IdentityKind::Group));
+    holders.extend(groups.into_iter().flat_map(|it| account.members(it)));
+    others.extend(holders.into_iter().map(|it| (it.kind.noun(), &it.name, it.created)));
+    others
+}
+
+/// Describes the cluster's own identities that are tied to a copy among `subjects`.
 pub(super) fn own_dependents(
     account: &Account,
     migration: &Migration,
@@ -187,31 +227,14 @@ pub(super) fn own_dependents(
     subjects: &[String],
 ) -> Vec<String> {
     let (copies, mut found) = (copies_in(account, migration, request), Vec::new());
-    let is_own = |it: &Identity| {
-        let kind = if it.kind == IdentityKind::Group { Group } else { User };
-        it.kind == IdentityKind::Role || !copies.contains(&(kind, it.name.clone()))
-    };
-    for (kind, name) in
-        subjects.iter().filter_map(|it| identity_of(it)).filter(|it| copies.contains(it))
+    for changed in subjects.iter().filter_map(|it| identity_of(it)).filter(|it| copies.contains(it))
     {
-        let mut affected: Vec<&Arc<Identity>> = Vec::new();
-        if kind == Policy
-            && (is_builtin(account, &name) || request.policies.iter().all(|it| it.name != name))
-        {
-            affected.extend(
-                account.policy_by_name(&name).into_iter().flat_map(|it| account.holders_of(it)),
-            );
-        } else if kind == Group && !request.groups.iter().any(|it| it.name == name && it.enabled) {
-            affected.extend(account.identity(IdentityKind::Group, &name));
+        for (noun, name, created) in dependents_of(account, request, &changed) {
+            let (own, copy) = (format!("the {noun} '{name}'"), subject_of(changed.0, &changed.1));
+            if !migration.copy_times.contains(&created) || migration.released.contains(&own) {
+                found.push(format!("{own}: it is tied to {copy}, which the source has changed; check the rights of both"));
+            }
         }
-        // A disabled group denies everything to its members.
-        let groups =
-            Vec::from_iter(affected.iter().copied().filter(|it| it.kind == IdentityKind::Group));
-        affected.extend(groups.into_iter().flat_map(|it| account.members(it)));
-        found.extend(affected.into_iter().filter(|it| is_own(it)).map(|it| {
-            let (own, changed) = (it.kind.noun(), subject_of(kind, &name));
-            format!("the {own} '{}': it depends on {changed}, which the source has changed; check its rights", it.name)
-        }));
     }
     found
 }

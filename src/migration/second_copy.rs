@@ -15,7 +15,7 @@ use quorate_sync::bucket_import::migration::{LossKind, Migration, Stage};
 
 use super::bucket_plan::BucketPlan;
 use super::changed_settings::{
-    BUCKET_SUBJECT, CONFIG_SUBJECT, Fingerprints, begin_copy, changed, identity_of,
+    BUCKET_SUBJECT, CONFIG_SUBJECT, Fingerprints, begin_copy, changed, identity_of, subject_of,
 };
 use super::inventory::Inventory;
 use super::namesakes::{
@@ -114,17 +114,21 @@ impl Migrator<'_> {
         let (now, Some(plan)) = (&inventory.fingerprints, &mut inventory.identities) else {
             return Ok(());
         };
-        let pending = changed(migration, Some(now));
-        if has_new_config || subjects.iter().any(|it| identity_of(it).is_some()) {
-            self.copy_identities(&known, plan, (subjects, now)).await?;
-        } else if let Some(account) = account
-            .as_ref()
-            .filter(|_| subjects.is_empty() && pending.iter().any(|it| identity_of(it).is_some()))
-        {
+        let mut pending = changed(migration, Some(now));
+        let has_identities =
+            |subjects: &[String]| subjects.iter().any(|it| identity_of(it).is_some());
+        let outdated = match &account {
+            _ if has_new_config || has_identities(subjects) => {
+                self.copy_identities(&known, plan, (subjects, now)).await?
+            }
             // The operator sees the losses before accepting them.
-            narrow(plan, &known, account, &pending);
-        }
+            Some(account) if subjects.is_empty() && has_identities(&pending) => {
+                narrow(plan, &known, account, &pending)
+            }
+            _ => Vec::new(),
+        };
         let Some(account) = account else { return Ok(()) };
+        pending.extend(outdated.iter().map(|it| subject_of(it.0, &it.1)));
         let mut losses = strays_in(&account, &known, now);
         losses.extend(own_dependents(&account, &known, &plan.request, &pending));
         losses.into_iter().for_each(|it| inventory.lose(LossKind::Access, it));
@@ -136,12 +140,13 @@ impl Migrator<'_> {
         self.registry().account(&credential.owner).map_err(identity_error)
     }
 
+    /// Returns the earlier copies that it has replaced or withdrawn.
     async fn copy_identities(
         &self,
         migration: &Migration,
         plan: &mut IamPlan,
         (subjects, now): (&[String], &Fingerprints),
-    ) -> Result<(), ImportError> {
+    ) -> Result<Vec<Name>, ImportError> {
         let account = self.owner_account()?;
         let outdated = narrow(plan, migration, &account, subjects);
         self.check_identities(plan, account.owner(), &outdated).await?;
@@ -162,7 +167,8 @@ impl Migrator<'_> {
         self.store_identities(&plan.request, account.owner(), (&outdated, &holders)).await?;
         self.importer
             .edit_migration(Stage::Running, &|it| release(it, &plan.request, &outdated, now))
-            .await
+            .await?;
+        Ok(outdated)
     }
 
     async fn reconfigure(
@@ -421,6 +427,32 @@ mod tests {
         });
 
         assert_eq!(listed, [1, 1, 0]);
+    }
+
+    #[test]
+    fn own_groups_policies_and_keys_of_a_changed_user_are_listed() {
+        let account = account_with(|edit| {
+            copy(edit, |edit| add_user(edit, "bob", "former-secret"));
+            add_writer(edit, IdentityKind::Group, "own");
+            add_policy(edit, "local", "s3:GetObject");
+            edit.add_member("own", "bob").unwrap();
+            edit.attach_policy(IdentityKind::User, "bob", &PolicyId::Custom("local".to_owned()))
+                .unwrap();
+            add_key(edit, Some("bob"), "robot", "local-secret");
+        });
+        let (migration, subjects) = (migration_of(&[(User, "bob")]), [subject_of(User, "bob")]);
+        let listed = |users| {
+            let lines = own_dependents(
+                &account,
+                &migration,
+                &plan_of(&json!({"users.json": users})).request,
+                &subjects,
+            );
+            Vec::from_iter(lines.iter().map(|it| it.split('\'').nth(1).unwrap().to_owned()))
+        };
+
+        assert_eq!(listed(json!({"bob": source_user("source-secret")})), ["own", "local"]);
+        assert_eq!(listed(json!({})), ["own", "local", "robot"]);
     }
 
     #[test]
