@@ -419,9 +419,26 @@ def test_a_restore_names_the_identities_that_the_cluster_keeps(archive: Archive,
     archive.run(old, "setup")
     new.cli("user", "create", "local")
 
-    output = archive.run(new, "restore", "--to", "latest", code=3)
+    for _ in range(2):
+        assert "because this cluster keeps its own" in archive.run(new, "restore", "--to", "latest", code=3)
 
-    assert "keeps its own identities" in output
+
+@pytest.mark.lengthy
+def test_a_successor_does_not_hide_the_last_revocations_of_its_predecessor(archive: Archive, new_node: NewNode) -> None:
+    old, successor = archive.production, new_node()
+    leaked = old.cluster.create_key("leaked")
+    archive.run(old, "setup")
+    before = archive.proven_second(old)
+    archive.run(successor, "restore", "--to", "latest")
+    old.cli("key", "delete", leaked[0], "--force")
+    archive.save(old)
+    old.kill()
+    archive.run(successor, "setup", "--replace")
+    new = new_node()
+
+    assert f"{leaked[0]} was deleted later" in archive.run(new, "restore", "--to", before)
+
+    assert attempt(new.s3(leaked).list_buckets) == {"Error": 403}
 
 
 @pytest.mark.lengthy

@@ -217,6 +217,8 @@ struct Past {
     snapshot: Option<Snapshot>,
     /// The last commit, if it is another one.
     later: Option<Snapshot>,
+    /// The path of that commit, after those at which the lineages in between ended.
+    later_commits: Vec<String>,
     /// The last commits with the buckets that were deleted later, and their names.
     last_commits: BTreeMap<String, Vec<String>>,
     /// The reason that later revocations may be unknown.
@@ -260,15 +262,14 @@ impl RestoreArgs {
             Err(error) if error.is_transient() => return Err(error.into()),
             Err(error) => (None, Some(error.to_string())),
             Ok(later) => {
-                let rival = later.as_ref().and_then(|it| history.rival_of(&it.name)).map(|it| {
-                    format!("two clusters wrote this archive; if the later one was a drill, add --lineage {}", it.lineage)
-                });
-                let doubt = later.as_ref().and_then(|it| it.doubts.first().cloned()).or(rival);
+                let doubt = later.as_ref().and_then(|it| it.doubts.first().cloned());
                 (later, doubt)
             }
         };
         let is_wanted = |name: &str| self.bucket.as_ref().is_none_or(|it| it == name);
         let both = later.as_ref().zip(snapshot.as_ref());
+        let later_commits =
+            both.map(|(later, it)| history.ends_between(&it.name, &later.name)).unwrap_or_default();
         let last_commits =
             both.map(|(later, it)| later.deletions_since(it, &is_wanted)).unwrap_or_default();
         let cut = cut.or(snapshot.as_ref().map(|it| prompt_cut(it.name.time.0 / 1_000)));
@@ -290,6 +291,7 @@ impl RestoreArgs {
             manifest: manifest.with_context(missing)?,
             snapshot,
             later,
+            later_commits,
             last_commits,
             doubt,
         })
@@ -318,7 +320,7 @@ impl RestoreArgs {
         Ok(RestoreBackupRequest {
             passphrase: self.pair.access.passphrase()?,
             is_latest: self.to == LATEST,
-            later_commit: past.later.as_ref().map(|it| it.name.to_string()),
+            later_commits: past.later_commits.clone(),
             last_commits: past.last_commits.clone(),
             undo_revocations: self.undo_revocations,
             buckets: buckets.to_vec(),
@@ -335,26 +337,6 @@ impl RestoreArgs {
             dry_run: stage == Stage::Check,
             ..RestoreBackupRequest::default()
         })
-    }
-}
-
-impl Restore<'_> {
-    /// Names the saved identities that do not replace this cluster's own. Those of a repeated restore differ from the
-    /// backup by its revocations and its temporary keys.
-    #[boxed]
-    async fn kept_identities(
-        &self,
-        entries: &[RestoredEntry],
-        copies: &[Job],
-    ) -> anyhow::Result<Vec<String>> {
-        let restores = self.pair.local.admin.get(endpoints::LIST_RESTORES).await?;
-        let is_first = !restores.iter().any(|it| it.with_settings)
-            && copies.iter().all(|it| it.state.id.is_none());
-        let kept = entries
-            .iter()
-            .filter(|it| it.action == RestoreAction::Keep && it.entry.starts_with("identities"));
-        let kept = kept.filter(|_| is_first || self.args.undo_revocations);
-        Ok(kept.map(|it| format!("this cluster keeps its own {}", it.entry)).collect())
     }
 }
 
@@ -500,10 +482,13 @@ impl Past {
         };
         summary.withheld.clone_from(&settings.withheld);
         summary.narrowed.clone_from(&settings.narrowed);
+        let is_kept = |it: &&RestoredEntry| {
+            it.action == RestoreAction::Keep && it.entry.starts_with("identities")
+        };
+        let kept =
+            settings.entries.iter().filter(is_kept).filter(|_| dry_run && args.undo_revocations);
+        summary.doubts.extend(kept.map(|it| format!("this cluster keeps its own {}", it.entry)));
         if dry_run && has_settings {
-            summary
-                .doubts
-                .extend(restore.kept_identities(&settings.entries, &summary.buckets).await?);
             show(export::render_entries(&settings).trim_end());
         }
         Ok(())

@@ -224,6 +224,20 @@ fn denials_in(account: &Account, old: &str, new: &str) -> Vec<String> {
     found
 }
 
+/// Returns the IDs of all identities, keys and policies of `account`, in order.
+fn unique_ids(account: &Account) -> Vec<&str> {
+    let identities = IdentityKind::ALL.into_iter().flat_map(|kind| account.identities(kind));
+    let mut ids = Vec::from_iter(identities.map(|it| it.id.as_str()));
+    ids.extend(
+        account
+            .keys()
+            .map(|it| it.id.as_str())
+            .chain(account.custom_policies().map(|it| it.id.as_str())),
+    );
+    ids.sort_unstable();
+    ids
+}
+
 /// Returns false for a credential whose saved secret does not work here.
 fn may_give_access_of(own: &Entry, saved: &Entry) -> bool {
     match (own, saved) {
@@ -280,6 +294,22 @@ impl Registry {
             .map(|it| it.1)
             .collect();
         withhold_beside(entries, own, later, &*self.coordinator.context().entropy)
+    }
+
+    /// Describes the accounts in `entries` that have identities which this cluster lacks, and which an import that
+    /// keeps this cluster's own entries does not add.
+    #[must_use]
+    pub fn unimported_identities(&self, entries: &[Entry]) -> Vec<String> {
+        let describe = |entry: &Entry| {
+            let (saved, own) = (account_in(entry)?, account_in(&self.entry(&entry.key()).entry?)?);
+            let own = unique_ids(&own);
+            let lacking =
+                unique_ids(&saved).iter().filter(|it| own.binary_search(it).is_err()).count();
+            (lacking > 0).then(|| {
+                format!("{lacking} of the identities, keys and policies of account {}, because this cluster keeps its own", saved.number())
+            })
+        };
+        entries.iter().filter_map(describe).collect()
     }
 
     /// Works like [`denials_of_bucket`] for the entries in this node's replica.

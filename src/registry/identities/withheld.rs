@@ -57,7 +57,7 @@ pub struct Withheld {
 
 /// Takes the access from `entries` that `later`, a newer export of the same cluster, no longer gives.
 ///
-/// The credential of an account gets a random secret, unless it is a root credential. Access keys and
+/// The credential of an account gets a random secret, and a root credential is left out. Access keys and
 /// identities are disabled, or lose rights.
 pub fn withhold_later_revocations(
     entries: &mut Vec<Entry>,
@@ -79,9 +79,13 @@ pub fn withhold_later_revocations(
         let Entry::Credential(row) = entry else { return true };
         let newer: Option<&CredentialEntry> = rows.get(row.id.as_str()).copied();
         if !is_account_row(&row.id) {
-            if !is_root && !is_named_key_id(&row.id) {
-                notes.extend(withhold_credential(row, newer, entropy));
+            if is_named_key_id(&row.id) {
+                return true;
+            } else if is_root && newer.is_none_or(|it| it.secret != row.secret) {
+                notes.push(format!("the root credential {} was replaced later, so only this cluster's own one works", row.id));
+                return false;
             }
+            notes.extend(withhold_credential(row, newer, entropy));
             return true;
         }
         let Ok(mut account) = decode(&row.secret) else {
@@ -299,20 +303,22 @@ mod tests {
             row("REUSED", "c", "old secret"),
             row("KEPT", "d", "old secret"),
             row("ROOT", ROOT_OWNER_ID, "old secret"),
+            row("FORMER-ROOT", ROOT_OWNER_ID, "old secret"),
         ];
         let later = [
             row("ROTATED", "b", "new secret"),
             row("REUSED", "x", "old secret"),
             row("KEPT", "d", "old secret"),
+            row("ROOT", ROOT_OWNER_ID, "old secret"),
         ];
         let mut entries = earlier.to_vec();
 
         let notes = withhold_later_revocations(&mut entries, &later, &OsEntropy::new()).revoked;
 
         let is_random = |it: &Entry| matches!(it, Entry::Credential(row) if row.secret.len() == 40);
-        assert_eq!(notes.len(), 3);
+        assert_eq!(notes.len(), 4);
         assert!(entries[..3].iter().all(is_random));
-        assert_eq!(entries[3..], earlier[3..]);
+        assert_eq!(entries[3..], earlier[3..5]);
     }
 
     #[test]

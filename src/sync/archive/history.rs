@@ -98,6 +98,15 @@ impl History {
             .map(|it| it.0)
     }
 
+    /// Returns the paths of the last commits of all lineages after `first` and up to `last`. A cluster that takes an
+    /// archive over lacks what its predecessor saved after the restore.
+    #[must_use]
+    pub fn ends_between(&self, first: &CommitName, last: &CommitName) -> Vec<String> {
+        let between = Vec::from_iter(self.names().filter(|it| first < *it && *it <= last));
+        let lineages = between.chunk_by(|one, other| one.lineage == other.lineage);
+        lineages.filter_map(|it| Some(it.last()?.to_string())).collect()
+    }
+
     /// Returns the history without the commits after `time`.
     #[must_use]
     pub fn until(&self, time: UnixMillis) -> Self {

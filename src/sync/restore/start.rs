@@ -51,8 +51,8 @@ pub struct RestoreBackupRequest {
     pub commit: String,
     /// Whether that commit was chosen for being the last one.
     pub is_latest: bool,
-    /// The path of a later commit, whose revocations apply; `null` for none.
-    pub later_commit: Option<String>,
+    /// The paths of later commits, whose revocations apply, oldest first.
+    pub later_commits: Vec<String>,
     /// The paths of the last commits with buckets that were deleted later, each with their names. The revocations
     /// of those buckets apply.
     pub last_commits: BTreeMap<String, Vec<String>>,
@@ -246,14 +246,16 @@ impl RestoreBackupRequest {
         // The last policies of deleted buckets come first, because they may read the tags of identities.
         let (deleted, mut seen) =
             (self.last_commits.iter().map(|it| (it.0, Some(it.1))), Vec::new());
-        for (commit, names) in deleted.chain(self.later_commit.iter().map(|it| (it, None))) {
+        for (commit, names) in deleted.chain(self.later_commits.iter().map(|it| (it, None))) {
             // An attacker may have written that commit, and must not be able to prevent the restore.
             match (self.open(replicator, commit).await, names) {
                 (Ok(it), None) => {
                     let found = registry.withhold_from_import(&mut wanted, &it.entries);
-                    withheld.revoked = found.revoked;
+                    withheld.revoked.extend(found.revoked);
                     withheld.narrowed.extend(found.narrowed);
-                    seen.extend(it.entries);
+                    if self.later_commits.last() == Some(commit) {
+                        seen.extend(it.entries);
+                    }
                 }
                 (Ok(Source { mut entries, .. }), Some(names)) => {
                     entries.retain(|it| matches!(it, Entry::Bucket(it) if names.contains(&it.name.to_string())));
@@ -266,10 +268,11 @@ impl RestoreBackupRequest {
                 }
             }
         }
-        if self.later_commit.is_some() {
+        if !self.later_commits.is_empty() {
             withheld.narrowed.extend(close_unseen_buckets(&mut wanted, &seen));
         }
         withheld.narrowed.extend(registry.withhold_local_revocations(&mut wanted));
+        withheld.narrowed.extend(registry.unimported_identities(&wanted));
         withheld.narrowed.dedup();
         source.entries.extend(wanted);
         Ok((withheld, doubt))

@@ -49,6 +49,7 @@ async fn import(Call { control, input, .. }: Call<0, RestoreRequest>) -> ApiResu
         let later = later.map_err(export_error)?;
         withheld = registry.withhold_from_import(&mut entries, &later);
         withheld.narrowed.extend(close_unseen_buckets(&mut entries, &later));
+        withheld.narrowed.extend(registry.unimported_identities(&entries));
     }
     // A dry run revives nothing, so it also works while the principal is unreachable.
     let plan = match dry_run {
