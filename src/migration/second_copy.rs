@@ -140,7 +140,7 @@ impl Migrator<'_> {
         self.registry().account(&credential.owner).map_err(identity_error)
     }
 
-    /// Returns the earlier copies that it has replaced or withdrawn.
+    /// Returns the identities that it has replaced or withdrawn.
     async fn copy_identities(
         &self,
         migration: &Migration,
@@ -168,7 +168,7 @@ impl Migrator<'_> {
         self.importer
             .edit_migration(Stage::Running, &|it| release(it, &plan.request, &outdated, now))
             .await?;
-        Ok(outdated)
+        Ok([outdated, holders].concat())
     }
 
     async fn reconfigure(
