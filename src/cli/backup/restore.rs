@@ -262,7 +262,18 @@ impl RestoreArgs {
             Err(error) if error.is_transient() => return Err(error.into()),
             Err(error) => (None, Some(error.to_string())),
             Ok(later) => {
-                let doubt = later.as_ref().and_then(|it| it.doubts.first().cloned());
+                // A backup of version 0.4.0 is compared with only one commit.
+                let first = history.names().next().filter(|it| {
+                    snapshot.is_none()
+                        && later.as_ref().is_some_and(|last| last.name.lineage != it.lineage)
+                });
+                let earlier = first.map(|it| {
+                    format!(
+                        "the archive has several lineages; --lineage {} selects the first",
+                        it.lineage
+                    )
+                });
+                let doubt = later.as_ref().and_then(|it| it.doubts.first().cloned()).or(earlier);
                 (later, doubt)
             }
         };
@@ -337,6 +348,26 @@ impl RestoreArgs {
             dry_run: stage == Stage::Check,
             ..RestoreBackupRequest::default()
         })
+    }
+}
+
+impl Restore<'_> {
+    /// Names the saved identities that do not replace this cluster's own. Those of a repeated restore differ from the
+    /// backup by its revocations and its temporary keys.
+    #[boxed]
+    async fn kept_identities(
+        &self,
+        entries: &[RestoredEntry],
+        copies: &[Job],
+    ) -> anyhow::Result<Vec<String>> {
+        let restores = self.pair.local.admin.get(endpoints::LIST_RESTORES).await?;
+        let is_first = !restores.iter().any(|it| it.with_settings)
+            && copies.iter().all(|it| it.state.id.is_none());
+        let kept = entries
+            .iter()
+            .filter(|it| it.action == RestoreAction::Keep && it.entry.starts_with("identities"));
+        let kept = kept.filter(|_| is_first || self.args.undo_revocations);
+        Ok(kept.map(|it| format!("this cluster keeps its own {}", it.entry)).collect())
     }
 }
 
@@ -482,13 +513,10 @@ impl Past {
         };
         summary.withheld.clone_from(&settings.withheld);
         summary.narrowed.clone_from(&settings.narrowed);
-        let is_kept = |it: &&RestoredEntry| {
-            it.action == RestoreAction::Keep && it.entry.starts_with("identities")
-        };
-        let kept =
-            settings.entries.iter().filter(is_kept).filter(|_| dry_run && args.undo_revocations);
-        summary.doubts.extend(kept.map(|it| format!("this cluster keeps its own {}", it.entry)));
         if dry_run && has_settings {
+            summary
+                .doubts
+                .extend(restore.kept_identities(&settings.entries, &summary.buckets).await?);
             show(export::render_entries(&settings).trim_end());
         }
         Ok(())

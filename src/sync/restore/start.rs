@@ -244,32 +244,33 @@ impl RestoreBackupRequest {
         let (mut wanted, mut doubt) =
             (Vec::from_iter(source.entries.extract_if(.., is_wanted)), None);
         // The last policies of deleted buckets come first, because they may read the tags of identities.
-        let (deleted, mut seen) =
+        let (deleted, mut gone) =
             (self.last_commits.iter().map(|it| (it.0, Some(it.1))), Vec::new());
         for (commit, names) in deleted.chain(self.later_commits.iter().map(|it| (it, None))) {
             // An attacker may have written that commit, and must not be able to prevent the restore.
-            match (self.open(replicator, commit).await, names) {
-                (Ok(it), None) => {
-                    let found = registry.withhold_from_import(&mut wanted, &it.entries);
-                    withheld.revoked.extend(found.revoked);
-                    withheld.narrowed.extend(found.narrowed);
-                    if self.later_commits.last() == Some(commit) {
-                        seen.extend(it.entries);
-                    }
+            let mut entries = match self.open(replicator, commit).await {
+                Ok(it) => Some(it.entries),
+                Err(error) if error.is_transient() => return Err(error),
+                Err(error) => {
+                    doubt = Some(format!("access that was revoked later may return: {error}"));
+                    None
                 }
-                (Ok(Source { mut entries, .. }), Some(names)) => {
-                    entries.retain(|it| matches!(it, Entry::Bucket(it) if names.contains(&it.name.to_string())));
-                    withheld.narrowed.extend(withhold_bucket_access(&mut wanted, &entries));
-                    seen.extend(entries);
-                }
-                (Err(error), _) if error.is_transient() => return Err(error),
-                (Err(error), _) => {
-                    doubt = Some(format!("access that was revoked later may return: {error}"))
-                }
+            };
+            if let Some(names) = names {
+                let is_named = |it: &Entry| matches!(it, Entry::Bucket(it) if names.contains(&it.name.to_string()));
+                let last = Vec::from_iter(entries.into_iter().flatten().filter(is_named));
+                withheld.narrowed.extend(withhold_bucket_access(&mut wanted, &last));
+                gone.extend(last);
+                continue;
             }
-        }
-        if !self.later_commits.is_empty() {
-            withheld.narrowed.extend(close_unseen_buckets(&mut wanted, &seen));
+            if let Some(later) = &entries {
+                let found = registry.withhold_from_import(&mut wanted, later);
+                withheld.revoked.extend(found.revoked);
+                withheld.narrowed.extend(found.narrowed);
+            }
+            let seen = entries.get_or_insert_default();
+            seen.extend(gone.iter().cloned());
+            withheld.narrowed.extend(close_unseen_buckets(&mut wanted, seen));
         }
         withheld.narrowed.extend(registry.withhold_local_revocations(&mut wanted));
         withheld.narrowed.extend(registry.unimported_identities(&wanted));
