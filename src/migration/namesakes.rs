@@ -229,9 +229,22 @@ pub(super) fn own_dependents(
     let (copies, mut found) = (copies_in(account, migration, request), Vec::new());
     for changed in subjects.iter().filter_map(|it| identity_of(it)).filter(|it| copies.contains(it))
     {
+        let is_gone = match changed.0 {
+            Policy => {
+                !is_builtin(account, &changed.1)
+                    && request.policies.iter().all(|it| it.name != changed.1)
+            }
+            Group => request.groups.iter().all(|it| it.name != changed.1),
+            User | AccessKey => false,
+        };
         for (noun, name, created) in dependents_of(account, request, &changed) {
             let (own, copy) = (format!("the {noun} '{name}'"), subject_of(changed.0, &changed.1));
-            if !migration.copy_times.contains(&created) || migration.released.contains(&own) {
+            // The source has changed its own holders too, so any other copy was tied to it here.
+            let is_tied_here = is_gone && noun != Policy.noun() && !subjects.contains(&own);
+            if !migration.copy_times.contains(&created)
+                || migration.released.contains(&own)
+                || is_tied_here
+            {
                 found.push(format!("{own}: it is tied to {copy}, which the source has changed; check the rights of both"));
             }
         }

@@ -403,7 +403,10 @@ mod tests {
             own_dependents(&account, &migration, &<_>::default(), &[subject_of(Policy, "team")]);
 
         assert!(matches!(&strays[..], [it] if it.starts_with("the user 'renamed'")), "{strays:?}");
-        assert!(matches!(&holders[..], [it] if it.starts_with("the user 'own'")), "{holders:?}");
+        assert_eq!(
+            Vec::from_iter(holders.iter().map(|it| &it[..14])),
+            ["the user 'bob'", "the user 'own'"]
+        );
         let unused = UnixMillis(7);
         assert_eq!(
             [&[COPIED][..], &[COPIED, unused]].map(|it| unused_time(&account, it)),
