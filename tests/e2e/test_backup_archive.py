@@ -412,15 +412,32 @@ def test_a_bucket_that_was_deleted_twice_returns_with_its_last_restrictions(arch
     assert attempt(old.s3().get_bucket_policy, **PHOTOS) == {"Error": 404} and contents(old.s3(), "photos") == GOOD
 
 
+def set_root(node: Node, name: str) -> tuple[str, str]:
+    key = (name, f"{name}-password")
+    node.kill()
+    node.variables = {"MINIO_ROOT_USER": key[0], "MINIO_ROOT_PASSWORD": key[1]}
+    node.start(wait="ready")
+    until(lambda: "Error" not in attempt(node.s3(key).list_buckets), PATIENCE_SECONDS, lambda: "the root credential is refused")
+    return key
+
+
 @pytest.mark.lengthy
-def test_a_restore_names_the_identities_that_the_cluster_keeps(archive: Archive, new_node: NewNode) -> None:
+def test_the_root_account_of_a_new_cluster_keeps_its_own_keys(archive: Archive, new_node: NewNode) -> None:
     old, new = archive.production, new_node()
+    leaked = set_root(old, "leaked")
     old.cli("user", "create", "saved")
     archive.run(old, "setup")
+    before = archive.proven_second(old)
+    set_root(old, "renewed")
+    archive.save(old)
+    set_root(new, "renewed")
     new.cli("user", "create", "local")
 
     for _ in range(2):
-        assert "because this cluster keeps its own" in archive.run(new, "restore", "--to", "latest", code=3)
+        output = archive.run(new, "restore", "--to", before, code=3)
+
+        assert "because this cluster keeps its own" in output and "root credential leaked was replaced" in output
+        assert attempt(new.s3(leaked).list_buckets) == {"Error": 403}
 
 
 @pytest.mark.lengthy
@@ -439,6 +456,8 @@ def test_a_successor_does_not_hide_the_last_revocations_of_its_predecessor(archi
     assert f"{leaked[0]} was deleted later" in archive.run(new, "restore", "--to", before)
 
     assert attempt(new.s3(leaked).list_buckets) == {"Error": 403}
+    first = min(it.split("/")[2] for it in archive.files("archive/commits/"))
+    assert "omits a later lineage" in archive.run(new_node(), "restore", "--to", before, "--lineage", first, code=3)
 
 
 @pytest.mark.lengthy

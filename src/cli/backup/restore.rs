@@ -12,7 +12,7 @@ use quorate_base::env::UnixMillis;
 use quorate_base::types::{ByteCount, Cut, counted, with_causes};
 use quorate_macros::boxed;
 use quorate_registry::{RestoreAction, RestoredEntry};
-use quorate_sync::archive::{ArchivedBucket, Manifest, Snapshot};
+use quorate_sync::archive::{ArchivedBucket, History, Manifest, Snapshot};
 use quorate_sync::restore::{
     Expiry, RestoreBackupRequest, RestoreMode, RestoreState, RestoreStatus, RestoredBucket,
 };
@@ -225,6 +225,22 @@ struct Past {
     doubt: Option<String>,
 }
 
+/// Returns the reason that the revocations of some lineage do not apply. A time that version 0.4.0 saved has no
+/// `snapshot`, and is compared only with the `later` one.
+fn unread_lineages(
+    pair: &Pair,
+    history: &History,
+    snapshot: Option<&Snapshot>,
+    later: Option<&Snapshot>,
+) -> Option<String> {
+    if pair.lineage.is_some() && history.hides_successor {
+        return Some("--lineage omits a later lineage, which was written last".to_owned());
+    }
+    let (first, last) = history.names().next().zip(later.filter(|_| snapshot.is_none()))?;
+    (first.lineage != last.name.lineage)
+        .then(|| "only the last of several lineages was compared".to_owned())
+}
+
 impl RestoreArgs {
     async fn cut(&self, pair: &Pair) -> anyhow::Result<Option<Cut>> {
         let parse = |text: &str| point_in_time::parse_at(text, pair.now());
@@ -262,21 +278,12 @@ impl RestoreArgs {
             Err(error) if error.is_transient() => return Err(error.into()),
             Err(error) => (None, Some(error.to_string())),
             Ok(later) => {
-                // A backup of version 0.4.0 is compared with only one commit.
-                let first = history.names().next().filter(|it| {
-                    snapshot.is_none()
-                        && later.as_ref().is_some_and(|last| last.name.lineage != it.lineage)
-                });
-                let earlier = first.map(|it| {
-                    format!(
-                        "the archive has several lineages; --lineage {} selects the first",
-                        it.lineage
-                    )
-                });
-                let doubt = later.as_ref().and_then(|it| it.doubts.first().cloned()).or(earlier);
+                let doubt = later.as_ref().and_then(|it| it.doubts.first().cloned());
                 (later, doubt)
             }
         };
+        let doubt =
+            doubt.or_else(|| unread_lineages(pair, &history, snapshot.as_ref(), later.as_ref()));
         let is_wanted = |name: &str| self.bucket.as_ref().is_none_or(|it| it == name);
         let both = later.as_ref().zip(snapshot.as_ref());
         let later_commits =

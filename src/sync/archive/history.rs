@@ -27,6 +27,8 @@ pub struct History {
     commits: BTreeMap<CommitName, u64>,
     /// The lineage that is known to be the right one.
     selected: Option<String>,
+    /// Whether a lineage that the selection has dropped was written after the remaining ones.
+    pub hides_successor: bool,
 }
 
 /// An opened commit.
@@ -66,7 +68,7 @@ impl History {
             let arrived = commits.entry(name).or_insert(u64::MAX);
             *arrived = (file.last_modified.0 / 1_000).min(*arrived);
         }
-        Ok(Self { client, commits, selected: None })
+        Ok(Self { client, commits, selected: None, hides_successor: false })
     }
 
     /// Iterates over the names, ordered by lineage and time.
@@ -78,7 +80,9 @@ impl History {
     pub fn select(&mut self, lineage: &str) -> bool {
         let exists = self.names().any(|it| it.lineage == lineage);
         if exists {
+            let last = self.commits.values().max().copied();
             self.commits.retain(|it, _| it.lineage.as_str() <= lineage);
+            self.hides_successor = self.commits.values().max().copied() < last;
             self.selected = Some(lineage.to_owned());
         }
         exists
@@ -114,6 +118,7 @@ impl History {
         Self {
             client: self.client.clone(),
             selected: self.selected.clone(),
+            hides_successor: self.hides_successor,
             commits: commits.map(|it| (it.0.clone(), *it.1)).collect(),
         }
     }

@@ -269,7 +269,10 @@ impl RestoreBackupRequest {
                 withheld.narrowed.extend(found.narrowed);
             }
             let seen = entries.get_or_insert_default();
-            seen.extend(gone.iter().cloned());
+            // The deletions are those of the last lineage.
+            if self.later_commits.last() == Some(commit) {
+                seen.append(&mut gone);
+            }
             withheld.narrowed.extend(close_unseen_buckets(&mut wanted, seen));
         }
         withheld.narrowed.extend(registry.withhold_local_revocations(&mut wanted));
