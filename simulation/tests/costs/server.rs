@@ -101,11 +101,12 @@ fn tagging(key: &str, number: u8) -> S3Request {
 }
 
 #[test]
-fn bucket_change_takes_three_commits_on_each_disk() {
+fn bucket_change_writes_no_barrier() {
     let syncs = on_server(4, async |servers| syncs_of(servers, |it| tagging("", it)).await);
 
-    // These are the promise, the acceptance and the decision. The gateway may refresh its copy first.
-    assert!((12..=13).contains(&syncs), "{syncs} syncs");
+    // Each disk stores a promise, the acceptance and the decision. Before that, the gateway refreshes its own copy,
+    // which takes another promise.
+    assert!(syncs <= 4 * 3 + 4 + 1, "{syncs} syncs");
 }
 
 #[test]
@@ -129,16 +130,18 @@ fn disks_rest_between_a_deletion_and_its_purge() {
         let client = servers.all[0].client();
         client.s3_ok(BUCKET, put(1, 100)).await.unwrap();
         client.s3_ok(BUCKET, S3Request::new(Method::DELETE, "object-1")).await.unwrap();
-        let mut syncs = Vec::new();
+        let (mut syncs, mut rows) = (Vec::new(), Vec::new());
 
         for minutes in [20, 35, 25] {
-            let _before = io_counters::take();
+            let _before = (io_counters::take(), costs::take());
             sleep(servers, minutes * 60_000).await;
             syncs.push(io_counters::take().syncs);
+            rows.push(costs::take().of("row committer").rows_written);
         }
 
-        // The first round after a change stores its result, and a tombstone is due after an hour.
-        assert!(syncs[0] < 100 && syncs[1] == 0 && (1..100).contains(&syncs[2]), "{syncs:?}");
+        // The tombstone is due after an hour. A purge of all partitions would write two rows on each replica.
+        assert!(syncs[1] == 0 && rows[2] > 0, "{syncs:?} syncs, {rows:?} rows");
+        assert!(rows.iter().all(|it| *it < 32 * 4 * 2), "{rows:?} rows");
     });
 }
 

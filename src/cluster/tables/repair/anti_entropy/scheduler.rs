@@ -82,7 +82,16 @@ impl Repair {
     fn survey_if_due(&self, observed: &mut ObservedState) {
         let now = self.context().clock.monotonic();
         let Ok(layout) = self.coordinator.layout() else { return };
-        if observed.next_survey.is_some_and(|next| now < next) {
+        let polls = u32::try_from(layout.all_partitions().count() / PARTITIONS_PER_POLL)
+            .unwrap_or(u32::MAX);
+        // Each round wakes the worker twice, and a survey costs more than the round of an unchanged partition.
+        let idle_pause = self
+            .context()
+            .idleness()
+            .is_idle()
+            .then(|| self.settings.interval / IDLE_POLLS_PER_INTERVAL);
+        let pause = (POLL_INTERVAL * polls).max(idle_pause.unwrap_or_default());
+        if observed.last_survey.is_some_and(|last| now.since(last) < pause) {
             return;
         }
         self.discard_future_timestamps();
@@ -90,8 +99,7 @@ impl Repair {
         self.update_purge_gauge();
         observed.are_purges_late = self.report_tombstones(&layout) > self.settings.interval;
         observed.driven = self.driven_partitions(&layout).collect();
-        let polls = layout.all_partitions().count() / PARTITIONS_PER_POLL;
-        observed.next_survey = u32::try_from(polls).ok().map(|polls| now + POLL_INTERVAL * polls);
+        observed.last_survey = Some(now);
     }
 
     /// Returns the partitions for which this node runs the repair rounds. A node runs the rounds of
@@ -346,8 +354,8 @@ struct ObservedState {
     driven: Vec<Partition>,
     /// Whether tombstones had been due for more than one repair interval at that survey.
     are_purges_late: bool,
-    /// The time of the next survey, or `None` if the layout or the live members have changed.
-    next_survey: Option<Monotonic>,
+    /// The time of the last survey, or `None` if the layout or the live members have changed.
+    last_survey: Option<Monotonic>,
 }
 
 impl Repair {
@@ -364,7 +372,7 @@ impl Repair {
             let now = self.is_up(node);
             let before = observed.up.insert(node, now);
             if before != Some(now) {
-                observed.next_survey = None;
+                observed.last_survey = None;
             }
             if before == Some(false) && now {
                 let time = self.present();
@@ -386,7 +394,7 @@ impl Repair {
         {
             return;
         }
-        observed.next_survey = None;
+        observed.last_survey = None;
         let reassignments = layout
             .rebalance()
             .reassignments
