@@ -417,7 +417,7 @@ def set_root(node: Node, name: str) -> tuple[str, str]:
     node.kill()
     node.variables = {"MINIO_ROOT_USER": key[0], "MINIO_ROOT_PASSWORD": key[1]}
     node.start(wait="ready")
-    until(lambda: "Error" not in attempt(node.s3(key).list_buckets), PATIENCE_SECONDS, lambda: "the root credential is refused")
+    until(lambda: "Error" not in attempt(node.s3(key).list_buckets), PATIENCE_SECONDS, lambda: f"{name} is refused")
     return key
 
 

@@ -21,6 +21,7 @@ mod inventory;
 mod obstacles;
 mod profile;
 mod restore;
+mod restore_summary;
 mod retention;
 mod setup;
 mod status;

@@ -1,32 +1,30 @@
 //! The `quorate backup restore` command.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 
 use anyhow::{Context as _, ensure};
 use clap::Args;
-use serde::Serialize;
 
 use quorate_admin::admin_api::endpoints;
 use quorate_base::env::UnixMillis;
-use quorate_base::types::{ByteCount, Cut, counted, with_causes};
+use quorate_base::types::{Cut, with_causes};
 use quorate_macros::boxed;
 use quorate_registry::{RestoreAction, RestoredEntry};
 use quorate_sync::archive::{ArchivedBucket, History, Manifest, Snapshot};
 use quorate_sync::restore::{
-    Expiry, RestoreBackupRequest, RestoreMode, RestoreState, RestoreStatus, RestoredBucket,
+    RestoreBackupRequest, RestoreMode, RestoreState, RestoreStatus, RestoredBucket,
 };
 
-use crate::report::{Exit, Report};
+use crate::report::Report;
 use crate::restore::point_in_time;
 use crate::table::format_time;
-use crate::terminal::{escape, escape_lines};
 use crate::{OutputFormat, export};
 
 use super::archive::{PATIENCE, PENDING, ensure_unrivalled, prompt_cut, save};
 use super::archive_restore::{doubts, follow};
 use super::copy_restore::{Job, Restore};
 use super::inventory::Step;
+use super::restore_summary::{Summary, render, render_jobs};
 use super::{Pair, PairArgs, show};
 
 /// The value of `--to` for the last saved state.
@@ -77,132 +75,6 @@ pub(crate) struct RestoreArgs {
     pub(super) pair: PairArgs,
 }
 
-#[derive(Default, Serialize)]
-struct Summary {
-    to: String,
-    dry_run: bool,
-    /// The time of the restored settings; `None` if only a bucket is restored.
-    settings_from: Option<String>,
-    buckets: Vec<Job>,
-    /// The buckets from the archive.
-    archived: Vec<RestoreStatus>,
-    /// The buckets and entries of the registry of which the backup has nothing from that time.
-    without_backup: Vec<String>,
-    /// The buckets whose copies were not known to be complete at that time.
-    incomplete: Vec<String>,
-    /// The time of the source's last report, if that was long before the time to restore.
-    silent_since: Option<String>,
-    /// The other reasons why the result may differ from the state at that time.
-    doubts: Vec<String>,
-    /// The keys that were revoked later, and stay unusable.
-    withheld: Vec<String>,
-    /// The policies, identities and buckets that were restricted later, and stay so.
-    narrowed: Vec<String>,
-    /// The errors of the buckets that were not restored.
-    failed: Vec<String>,
-}
-
-impl Summary {
-    fn exit(&self) -> Exit {
-        let warnings = [&self.without_backup, &self.incomplete, &self.doubts, &self.narrowed];
-        let is_exact = warnings.iter().all(|it| it.is_empty())
-            && self.archived.iter().all(|it| it.differences == 0);
-        match is_exact && self.silent_since.is_none() {
-            _ if !self.failed.is_empty() => Exit::Failed,
-            true => Exit::Ok,
-            false => Exit::Warn,
-        }
-    }
-}
-
-fn render_jobs(summary: &Summary, verb: &str) -> String {
-    let (Summary { to, .. }, mut text) = (summary, String::new());
-    if let Some(time) = &summary.settings_from {
-        let _ = writeln!(text, "{verb} the settings, identities and keys of {time}.");
-    }
-    for Job { bucket, state, survey, .. } in &summary.buckets {
-        let (versions, bytes) = (counted(survey.versions, "version"), ByteCount(survey.bytes));
-        let _ = writeln!(
-            text,
-            "{verb} {} at {to} as bucket {bucket}, from a copy without owners and ACLs: {versions}, {bytes}.",
-            state.from
-        );
-    }
-    for it in &summary.archived {
-        let (time, items) = (format_time(it.saved_unix_ms), counted(it.items, "item"));
-        let bound = if it.state == RestoreState::Finished { "" } else { "up to " };
-        let _ = writeln!(
-            text,
-            "{verb} {}, saved at {time}, as bucket {}: {bound}{items}.",
-            it.from, it.bucket
-        );
-        if it.differences > 0 {
-            let _ = writeln!(
-                text,
-                "Warning: {} has {} from the backup:",
-                it.bucket,
-                counted(it.differences, "difference")
-            );
-            text.extend(it.examples.iter().map(|it| format!("  {}\n", escape(it))));
-        }
-    }
-    let withheld = Vec::from_iter(summary.withheld.iter().chain(&summary.narrowed));
-    text.extend(withheld.iter().map(|it| format!("Withheld: {}\n", escape(it))));
-    if !withheld.is_empty() {
-        text += "A restore into new buckets with --undo-revocations withholds nothing.\n";
-    }
-    text.extend(summary.doubts.iter().map(|it| format!("Warning: {}.\n", escape(it))));
-    text.extend(summary.failed.iter().map(|it| format!("FAILED {}\n", escape(it))));
-    if let Some(time) = &summary.silent_since {
-        let _ = writeln!(
-            text,
-            "Warning: the source stopped reporting after {time}, so later changes may be missing."
-        );
-    }
-    for name in &summary.without_backup {
-        let _ = writeln!(text, "Warning: {name} has no backup from that time.");
-    }
-    for name in &summary.incomplete {
-        let _ = writeln!(
-            text,
-            "Warning: {name} may lack data, because its copy was incomplete or lagged then."
-        );
-    }
-    text
-}
-
-fn render(summary: &Summary) -> String {
-    let (to, verb) = (&summary.to, if summary.dry_run { "Would restore" } else { "Restored" });
-    let mut text = render_jobs(summary, verb);
-    let copies = summary.buckets.iter().map(|it| (&it.bucket, &it.state.expiry));
-    for (bucket, expiry) in copies.chain(summary.archived.iter().map(|it| (&it.bucket, &it.expiry)))
-    {
-        let Some(Expiry { current, noncurrent, bytes, examples }) = expiry else {
-            continue;
-        };
-        let _ = writeln!(
-            text,
-            "The paused lifecycle rules of {} would remove {} and {} ({}) at once{}{}.\n\
-             Next: to enable them, repeat the command with --to '{to}' --resume-lifecycle",
-            bucket,
-            counted(*current, "current object"),
-            counted(*noncurrent, "noncurrent version"),
-            ByteCount(*bytes),
-            if examples.is_empty() { "" } else { ", starting with " },
-            examples.join(", "),
-        );
-    }
-    text += &match (summary.dry_run, &summary.settings_from) {
-        (true, _) => format!("Next: repeat the command with --to '{to}' and without --dry-run\n"),
-        (false, Some(_)) => {
-            "Next: unless this is a drill, replace exposed keys, and run 'quorate backup setup --replace'\n"
-                .to_owned()
-        }
-        (false, None) => String::new(),
-    };
-    escape_lines(&text).to_string()
-}
-
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Stage {
     Check,
@@ -223,19 +95,17 @@ struct Past {
     last_commits: BTreeMap<String, Vec<String>>,
     /// The reason that later revocations may be unknown.
     doubt: Option<String>,
+    /// Whether a lineage that the restore omits was written last.
+    has_successor: bool,
 }
 
 /// Returns the reason that the revocations of some lineage do not apply. A time that version 0.4.0 saved has no
 /// `snapshot`, and is compared only with the `later` one.
 fn unread_lineages(
-    pair: &Pair,
     history: &History,
     snapshot: Option<&Snapshot>,
     later: Option<&Snapshot>,
 ) -> Option<String> {
-    if pair.lineage.is_some() && history.hides_successor {
-        return Some("--lineage omits a later lineage, which was written last".to_owned());
-    }
     let (first, last) = history.names().next().zip(later.filter(|_| snapshot.is_none()))?;
     (first.lineage != last.name.lineage)
         .then(|| "only the last of several lineages was compared".to_owned())
@@ -282,8 +152,7 @@ impl RestoreArgs {
                 (later, doubt)
             }
         };
-        let doubt =
-            doubt.or_else(|| unread_lineages(pair, &history, snapshot.as_ref(), later.as_ref()));
+        let doubt = doubt.or_else(|| unread_lineages(&history, snapshot.as_ref(), later.as_ref()));
         let is_wanted = |name: &str| self.bucket.as_ref().is_none_or(|it| it == name);
         let both = later.as_ref().zip(snapshot.as_ref());
         let later_commits =
@@ -312,6 +181,7 @@ impl RestoreArgs {
             later_commits,
             last_commits,
             doubt,
+            has_successor: history.hides_successor,
         })
     }
 
@@ -457,7 +327,11 @@ impl Past {
         summary.doubts.extend(lacks_settings.map(|it| {
             format!("bucket {} lacks its policy and other settings, because version 0.4.0 saved it; set any Deny statements again", it.bucket)
         }));
-        let doubt = self.doubt.iter().filter(|_| !args.in_place && !args.undo_revocations);
+        let withholds = !args.in_place && !args.undo_revocations;
+        if self.has_successor && (withholds || args.to == LATEST) {
+            summary.doubts.push("this restore omits a later lineage, which was written last, with its changes and revocations".to_owned());
+        }
+        let doubt = self.doubt.iter().filter(|_| withholds);
         summary.doubts.extend(doubt.map(|it| format!("{REVOKED}: {it}")));
         Ok(archived)
     }
@@ -512,6 +386,16 @@ impl Past {
                     }
                     Err(error) => return Err(error),
                 };
+                if dry_run
+                    && request
+                        .later
+                        .as_ref()
+                        .is_some_and(|it| it.cluster_id != request.file.cluster_id)
+                {
+                    summary
+                        .doubts
+                        .push(format!("{REVOKED}: another cluster saved the last settings"));
+                }
                 if !dry_run {
                     pair.local.admin.call(endpoints::IMPORT_CLUSTER, [], &request).await?;
                 }
