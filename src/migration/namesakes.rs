@@ -245,7 +245,7 @@ pub(super) fn own_dependents(
                 || migration.released.contains(&own)
                 || is_tied_here
             {
-                found.push(format!("{own}: it is tied to {copy}, which the source has changed; check the rights of both"));
+                found.push(format!("{own}: it is tied to {copy}, which the source has changed, so it may lose rights or be disabled; check both"));
             }
         }
     }
