@@ -112,6 +112,7 @@ impl CreateBucket {
             sloppy_until: None,
             has_sloppy_values: Some(false),
             entry_changed: None,
+            last_checksum: None,
             plain_since: None,
             versioned_since: None,
             former: Vec::new(),

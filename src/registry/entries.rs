@@ -11,8 +11,9 @@ use std::sync::Arc;
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
-use quorate_base::codec::encode_message;
+use quorate_base::codec::{Crc32c, encode_message};
 use quorate_base::env::UnixMillis;
+use quorate_base::types::BucketId;
 use quorate_cluster::tables::{Level, Record};
 use quorate_macros::boxed;
 
@@ -314,6 +315,15 @@ impl BucketRow {
             settings: combine_settings(&self.settings, &BucketSettings::default()),
         }
     }
+
+    /// Returns the checksum of the bucket's entry, or of its last one.
+    pub(super) fn entry_checksum(&self) -> Option<u32> {
+        if self.state == BucketState::Deleted {
+            return self.last_checksum;
+        }
+        let encoded = encode_message(&self.to_entry()).ok()?;
+        Some(Crc32c::of(&encoded).0)
+    }
 }
 
 impl PortableRow for BucketRow {
@@ -373,6 +383,12 @@ impl Registry {
         let digest = |row: &R| StoredEntry::of(Some(row), &self.cache).digest;
         let unchanged = expected.filter(|&row| is_dated && digest(row) == digest(next));
         next.with_entry_changed(unchanged.map(R::entry_changed))
+    }
+
+    /// Returns the checksum of a bucket's entry. A deleted bucket keeps its last one until its name is used again.
+    #[must_use]
+    pub fn bucket_checksum(&self, id: BucketId, name: &str) -> Option<u32> {
+        self.cache.bucket_row(name).filter(|row| row.id == id)?.entry_checksum()
     }
 
     /// Returns an entry from this node's replica.

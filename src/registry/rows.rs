@@ -78,6 +78,9 @@ pub struct BucketRow {
     /// Time of the last change that all sites share, if a later write changed only local parts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) entry_changed: Option<UnixMillis>,
+    /// For a tombstone, the checksum of the entry that was deleted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) last_checksum: Option<u32>,
 }
 
 impl Format for BucketRow {
@@ -139,7 +142,12 @@ impl FullyReplicated for BucketRow {
         // The erasure codes are kept because they determine which nodes hold fragments, and some
         // fragments may remain.
         let settings = BucketSettings { codes: self.settings.codes.clone(), ..<_>::default() };
-        Self { state: BucketState::Deleted, settings: Arc::new(settings), ..self.clone() }
+        Self {
+            state: BucketState::Deleted,
+            settings: Arc::new(settings),
+            last_checksum: self.entry_checksum(),
+            ..self.clone()
+        }
     }
 
     fn may_withdraw_access(&self, previous: Option<&Self>) -> bool {
@@ -320,6 +328,7 @@ mod tests {
             sloppy_until: None,
             has_sloppy_values: None,
             entry_changed: None,
+            last_checksum: None,
             plain_since: None,
             versioned_since: None,
             former: Vec::new(),

@@ -461,6 +461,25 @@ def test_a_successor_does_not_hide_the_last_revocations_of_its_predecessor(archi
 
 
 @pytest.mark.lengthy
+def test_a_bucket_that_is_closed_and_deleted_between_two_saves_returns_private(archive: Archive) -> None:
+    old, public = archive.production, {**allow("s3:GetObject", "arn:aws:s3:::photos/*"), "Principal": "*"}
+    old.s3().create_bucket(Bucket="other")
+    old.s3().put_bucket_policy(**PHOTOS, Policy=policy(public))
+    archive.run(old, "setup")
+    before = archive.proven_second(old)
+    for name in GOOD:
+        old.s3().delete_object(**PHOTOS, Key=name)
+    archive.save(old)
+    old.s3().delete_bucket_policy(**PHOTOS)
+    old.s3().delete_bucket(**PHOTOS)
+    archive.save(old)
+
+    assert "Withheld" in archive.run(old, "restore", "photos", "--to", before, code=3)
+
+    assert attempt(old.s3().get_bucket_policy, **PHOTOS) == {"Error": 404} and contents(old.s3(), "photos") == GOOD
+
+
+@pytest.mark.lengthy
 def test_a_provider_that_hangs_is_reported(archive: Archive) -> None:
     node, released = archive.production, threading.Event()
     archive.run(node, "setup")

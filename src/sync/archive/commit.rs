@@ -111,7 +111,13 @@ pub struct ArchivedBucket {
     pub saved_until: UnixMillis,
     /// The time before which the parent commit has every acknowledged change.
     pub(crate) parent_until: UnixMillis,
+    /// The checksum of the bucket's settings in the manifest.
+    #[serde(default)]
+    pub(crate) checksum: Option<u32>,
 }
+
+/// A function that returns the checksum of a bucket's present or last settings, if they are known.
+pub(crate) type ChecksumOf<'a> = &'a dyn Fn(BucketId, &str) -> Option<u32>;
 
 /// A bucket that was deleted. A restore of an earlier state needs its last restrictions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -143,9 +149,10 @@ pub struct Commit {
     /// The latest deletions, oldest first. The provider can keep their commits beyond the retention.
     #[serde(default)]
     pub(crate) deleted: Vec<DeletedBucket>,
-    /// The existing buckets that have the name of a deleted one, and may be its restored form.
+    /// The existing buckets that have the name of a deleted one, and may be its restored form, with the checksums of
+    /// their settings.
     #[serde(default)]
-    pub(crate) namesakes: Vec<(BucketId, String)>,
+    pub(crate) namesakes: Vec<(BucketId, String, Option<u32>)>,
     pub(crate) next_slot: u32,
     /// The items that are not saved yet, by key.
     pub(crate) queue: Vec<(Bytes, Work)>,
@@ -166,34 +173,45 @@ impl Commit {
         self.runs.iter().map(|it| &it.table).chain(&self.manifest).cloned().collect()
     }
 
-    /// Lists the buckets of the parent that are `gone`.
-    pub(crate) fn note_deletions<'a>(&mut self, gone: impl Iterator<Item = &'a ArchivedBucket>) {
-        let Some(parent) = &self.parent else { return };
-        for ArchivedBucket { slot, name, .. } in gone {
-            if self.deleted.iter().all(|it| it.slot != *slot) {
-                self.deleted.push(DeletedBucket {
-                    slot: *slot,
-                    name: name.clone(),
-                    commit: parent.clone(),
-                });
-            }
+    /// Lists a deletion if the parent has the bucket's `last` settings. Otherwise, no earlier deletion of that name
+    /// may count as the last one.
+    fn note_deletion(&mut self, (slot, name): (u32, &str), saved: Option<u32>, last: Option<u32>) {
+        let Some(commit) = self.parent.clone() else { return };
+        let deletion = DeletedBucket { slot, name: name.to_owned(), commit };
+        if saved.is_none() || saved != last {
+            self.deleted.retain(|it| it.name != name);
+        } else if !self.deleted.contains(&deletion) {
+            self.deleted.push(deletion);
         }
         self.deleted.drain(..self.deleted.len().saturating_sub(DELETED_MAX));
     }
 
-    /// Lists the deletions of namesakes, which have no slot unless the plan covers them. `find` returns the
-    /// existing bucket with a name.
-    pub(crate) fn follow_namesakes(&mut self, find: &dyn Fn(&str) -> Option<BucketId>) {
-        let Some(parent) = &self.parent else { return };
-        for (_, name) in self.namesakes.iter().filter(|(id, name)| find(name) != Some(*id)) {
-            let last =
-                self.deleted.iter().rfind(|it| it.name == *name).filter(|it| it.commit != *parent);
-            self.deleted
-                .extend(last.map(|it| DeletedBucket { commit: parent.clone(), ..it.clone() }));
+    /// Lists the deleted buckets of `parent`, and the deleted namesakes, which have no slot unless the plan covers
+    /// them. Then records the present checksums. `find` returns the existing bucket with a name.
+    pub(crate) fn note_deletions(
+        &mut self,
+        parent: &Self,
+        find: &dyn Fn(&str) -> Option<BucketId>,
+        checksum_of: ChecksumOf<'_>,
+    ) {
+        for it in parent.buckets.iter().filter(|it| find(&it.name) != Some(it.id)) {
+            // A bucket that is deleted during a round keeps its slot for one more commit.
+            if self.deleted.iter().all(|known| known.slot != it.slot) {
+                self.note_deletion((it.slot, &it.name), it.checksum, checksum_of(it.id, &it.name));
+            }
         }
-        self.deleted.drain(..self.deleted.len().saturating_sub(DELETED_MAX));
+        for (id, name, saved) in parent.namesakes.iter().filter(|it| find(&it.1) != Some(it.0)) {
+            if let Some(slot) = self.deleted.iter().rfind(|it| it.name == *name).map(|it| it.slot) {
+                self.note_deletion((slot, name), *saved, checksum_of(*id, name));
+            }
+        }
+        for it in &mut self.buckets {
+            it.checksum = checksum_of(it.id, &it.name).filter(|_| find(&it.name) == Some(it.id));
+        }
         let names = BTreeSet::from_iter(self.deleted.iter().map(|it| &it.name));
-        self.namesakes = names.into_iter().filter_map(|it| Some((find(it)?, it.clone()))).collect();
+        let existing = names.into_iter().filter_map(|it| Some((find(it)?, it)));
+        self.namesakes =
+            existing.map(|(id, name)| (id, name.clone(), checksum_of(id, name))).collect();
     }
 
     /// Returns the index of the bucket with this slot.
@@ -222,25 +240,26 @@ mod tests {
             problem,
             saved_until,
             parent_until,
+            checksum: Some(1),
         };
-        let mut commit = Commit::default();
+        let follow = |commit: &mut Commit, steps: &[(u64, Option<BucketId>, u32)]| {
+            for (sequence, existing, checksum) in steps {
+                let parent = commit.clone();
+                commit.parent = Some(path(*sequence));
+                commit.note_deletions(&parent, &|_| *existing, &|_, _| Some(*checksum));
+            }
+            commit.buckets.clear();
+            Vec::from_iter(commit.deleted.iter().map(|it| it.commit.clone()))
+        };
+        let mut commit = Commit { buckets: vec![gone], ..Commit::default() };
 
-        // A bucket that is deleted during a round keeps its slot for one more commit.
-        for parent in [4, 5] {
-            commit.parent = Some(path(parent));
-            commit.note_deletions([&gone].into_iter());
-        }
-
-        let listed = |it: &Commit| Vec::from_iter(it.deleted.iter().map(|it| it.commit.clone()));
-        assert_eq!(listed(&commit), [path(4)]);
-
+        // Its settings have changed since the parent.
+        assert_eq!(follow(&mut commit.clone(), &[(4, None, 2), (5, None, 2)]), [""; 0]);
+        assert_eq!(follow(&mut commit, &[(4, None, 1), (5, None, 1)]), [path(4)]);
         // It is restored outside the plan, and deleted again.
-        for (parent, restored) in [(6, Some(id)), (7, Some(id)), (8, None), (9, None)] {
-            commit.parent = Some(path(parent));
-            commit.follow_namesakes(&|_| restored);
-        }
-
-        assert_eq!(listed(&commit), [path(4), path(8)]);
+        assert_eq!(follow(&mut commit.clone(), &[(6, Some(id), 2), (7, None, 3)]), [""; 0]);
+        let again = [(6, Some(id), 2), (7, Some(id), 3), (8, None, 3), (9, None, 3)];
+        assert_eq!(follow(&mut commit, &again), [path(4), path(8)]);
     }
 
     #[test]

@@ -97,6 +97,7 @@ fn follow_buckets(round: &mut Round<'_>, plan: &BackupPlan) {
             problem,
             saved_until,
             parent_until,
+            checksum: None,
         });
         commit.next_slot += 1;
     }
@@ -240,6 +241,11 @@ impl Occasion<'_> {
             run.push(packer, row.clone()).await?;
         }
         commit.runs.extend(run.finish(packer).await?);
+        // A checksum that is older than the manifest only fails to prove the last settings of a bucket.
+        let registry = self.catalog().registry();
+        commit.note_deletions(head, &|name| Some(registry.bucket(name)?.id), &|id, name| {
+            registry.bucket_checksum(id, name)
+        });
         // The settings are read last, so that they admit every version.
         let (now, draft) = (
             self.catalog().coordinator().context().clock.wall(),
@@ -251,12 +257,6 @@ impl Occasion<'_> {
             commit.parent_settings_until = self.settings_since.or(since).unwrap_or(now);
             next.settings.0.clone_from(&draft.digest);
             let (manifest, omitted) = draft.encode(self.catalog().registry(), self.plan)?;
-            // A bucket that is deleted during the uploads is still in this manifest.
-            let registry = self.catalog().registry();
-            commit.note_deletions(
-                head.buckets.iter().filter(|it| registry.bucket_by_id(it.id).is_none()),
-            );
-            commit.follow_namesakes(&|name| Some(registry.bucket(name)?.id));
             (commit.manifest, next.omitted) =
                 (Some(packer.add(manifest.into(), None).await?), omitted);
         }
