@@ -192,6 +192,7 @@ impl Registry {
             Some(existing) => {
                 row.epoch = existing.epoch.saturating_add(1);
                 row.former = existing.predecessors_including_self();
+                row.last_checksum = existing.entry_checksum();
                 // Data of the deleted bucket with this name may remain. Its erasure codes determine
                 // how many nodes hold that data, so the new row keeps them.
                 let codes = existing.settings.codes.clone();

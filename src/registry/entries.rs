@@ -385,10 +385,15 @@ impl Registry {
         next.with_entry_changed(unchanged.map(R::entry_changed))
     }
 
-    /// Returns the checksum of a bucket's entry. A deleted bucket keeps its last one until its name is used again.
+    /// Returns the checksum of a bucket's entry. A deleted bucket keeps its last one until its name is deleted again.
     #[must_use]
     pub fn bucket_checksum(&self, id: BucketId, name: &str) -> Option<u32> {
-        self.cache.bucket_row(name).filter(|row| row.id == id)?.entry_checksum()
+        let row = self.cache.bucket_row(name)?;
+        if row.id == id {
+            row.entry_checksum()
+        } else {
+            row.last_checksum.filter(|_| row.former.last() == Some(&id))
+        }
     }
 
     /// Returns an entry from this node's replica.

@@ -129,6 +129,7 @@ impl Registry {
             }
             row.epoch = existing.epoch.saturating_add(1);
             row.former = existing.predecessors_including_self();
+            row.last_checksum = existing.entry_checksum();
             // The settings of a tombstone are the erasure codes of the data that may remain.
             row.settings = Arc::clone(&existing.settings);
         }

@@ -78,7 +78,7 @@ pub struct BucketRow {
     /// Time of the last change that all sites share, if a later write changed only local parts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) entry_changed: Option<UnixMillis>,
-    /// For a tombstone, the checksum of the entry that was deleted.
+    /// The checksum of the last entry that was deleted under this name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) last_checksum: Option<u32>,
 }

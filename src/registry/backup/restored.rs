@@ -150,7 +150,7 @@ impl<'a> LaterBuckets<'a> {
 }
 
 /// Takes all shared access from the buckets in `entries` that `later` lacks, and describes each of them. Also
-/// names the shared buckets of which `later` has only a successor.
+/// names the buckets of which `later` has only a successor.
 pub fn close_unseen_buckets(entries: &mut [Entry], later: &[Entry]) -> Vec<String> {
     let (buckets, mut notes) = (LaterBuckets::of(later), Vec::new());
     for entry in entries {
@@ -162,13 +162,10 @@ pub fn close_unseen_buckets(entries: &mut [Entry], later: &[Entry]) -> Vec<Strin
                 entry.name
             ));
         }
-        let (name, BucketSettings { policy, grants, acl, .. }) = (&entry.name, &entry.settings);
+        let name = &entry.name;
         let is_replaced =
             |all: &Vec<&BucketEntry>| all.iter().all(|it| it.created != entry.created);
-        if (policy.is_some() || !grants.is_empty() || acl.is_some())
-            && buckets.find(entry).is_some()
-            && buckets.0.get(name.as_str()).is_some_and(is_replaced)
-        {
+        if buckets.find(entry).is_some() && buckets.0.get(name.as_str()).is_some_and(is_replaced) {
             notes.push(format!(
                 "bucket {name} was created again later, and only its successor's restrictions are known; check its policy and grants"
             ));
@@ -382,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn a_successor_does_not_prove_the_last_settings_of_a_shared_bucket() {
+    fn a_successor_does_not_prove_the_last_settings_of_a_bucket() {
         let entry = |created, settings| {
             Entry::Bucket(Box::new(BucketEntry {
                 created: UnixMillis(created),
@@ -397,7 +394,7 @@ mod tests {
 
         assert_eq!(
             [notes(shared(), &[2]), notes(shared(), &[1, 2]), notes(<_>::default(), &[2])],
-            [1, 0, 0]
+            [1, 0, 1]
         );
     }
 

@@ -282,6 +282,24 @@ impl RestoreBackupRequest {
         Ok((withheld, doubt))
     }
 
+    /// Names a bucket that an earlier run has created, and that gives access which `source` no longer gives.
+    fn kept_access(
+        &self,
+        registry: &Registry,
+        source: &Source,
+        owner: Option<&OwnerId>,
+    ) -> Option<String> {
+        let gives_more = |bucket: &&RestoredBucket| {
+            let Ok(mut entry) = self.settings_of(registry, source, bucket) else { return false };
+            entry.owner = owner.cloned().unwrap_or(entry.owner);
+            let wanted = [Entry::Bucket(Box::new(entry))];
+            let mut own = Vec::from_iter(registry.entry(&wanted[0].key()).entry);
+            !withhold_bucket_access(&mut own, &wanted).is_empty()
+        };
+        let bucket = self.buckets.iter().chain(&self.copies).find(gives_more)?;
+        Some(format!("bucket {} exists already, and keeps the access that it gives", bucket.into))
+    }
+
     /// Reads the archive as the jobs will, and checks the request. `owner` is the account that it names.
     ///
     /// # Errors
@@ -298,6 +316,9 @@ impl RestoreBackupRequest {
         let (withheld, doubt) = self.withhold(replicator, &mut source).await?;
         let has_withheld = !withheld.revoked.is_empty() || !withheld.narrowed.is_empty();
         let entries = if self.with_settings { source.entries.clone() } else { Vec::new() };
+        let doubt = doubt.or_else(|| {
+            self.kept_access(registry, &source, owner.as_ref()).filter(|_| has_withheld)
+        });
         let mut prepared = PreparedRestore { entries, withheld, doubt, jobs: Vec::new() };
         for bucket in self.copies.iter().filter(|it| registry.bucket(&it.into).is_none()) {
             let mut entry = self.settings_of(registry, &source, bucket)?;
@@ -347,13 +368,6 @@ impl RestoreBackupRequest {
                 },
             };
             let job = self.continued(registry, job)?;
-            if has_withheld && !job.has_withheld {
-                let doubt = format!(
-                    "bucket {} is from a restore that withheld nothing, and keeps its access",
-                    bucket.into
-                );
-                prepared.doubt.get_or_insert(doubt);
-            }
             let entry = Entry::Bucket(Box::new(entry));
             prepared.entries.retain(|it| it.key() != entry.key());
             prepared.entries.extend(job.id.is_none().then_some(entry));
