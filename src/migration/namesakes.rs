@@ -219,26 +219,21 @@ fn dependents_of<'a>(
     others
 }
 
-/// Describes the cluster's own identities that are tied to a copy among `subjects`.
+/// Describes the cluster's own identities that are tied to a copy among `subjects`. The source has those in `now`.
 pub(super) fn own_dependents(
     account: &Account,
     migration: &Migration,
     request: &IamImportRequest,
     subjects: &[String],
+    now: &Fingerprints,
 ) -> Vec<String> {
     let (copies, mut found) = (copies_in(account, migration, request), Vec::new());
     for changed in subjects.iter().filter_map(|it| identity_of(it)).filter(|it| copies.contains(it))
     {
-        let is_gone = match changed.0 {
-            Policy => {
-                !is_builtin(account, &changed.1)
-                    && request.policies.iter().all(|it| it.name != changed.1)
-            }
-            Group => request.groups.iter().all(|it| it.name != changed.1),
-            User | AccessKey => false,
-        };
+        let copy = subject_of(changed.0, &changed.1);
+        let is_gone = matches!(changed.0, Policy | Group) && !now.contains_key(&copy);
         for (noun, name, created) in dependents_of(account, request, &changed) {
-            let (own, copy) = (format!("the {noun} '{name}'"), subject_of(changed.0, &changed.1));
+            let own = format!("the {noun} '{name}'");
             // The source has changed its own holders too, so any other copy was tied to it here.
             let is_tied_here = is_gone && noun != Policy.noun() && !subjects.contains(&own);
             if !migration.copy_times.contains(&created)

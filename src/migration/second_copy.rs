@@ -130,7 +130,7 @@ impl Migrator<'_> {
         let Some(account) = account else { return Ok(()) };
         pending.extend(outdated.iter().map(|it| subject_of(it.0, &it.1)));
         let mut losses = strays_in(&account, &known, now);
-        losses.extend(own_dependents(&account, &known, &plan.request, &pending));
+        losses.extend(own_dependents(&account, &known, &plan.request, &pending, now));
         losses.into_iter().for_each(|it| inventory.lose(LossKind::Access, it));
         Ok(())
     }
@@ -399,8 +399,13 @@ mod tests {
         let migration = migration_of(&[(Policy, "team"), (User, "bob"), (User, "ada")]);
 
         let strays = strays_in(&account, &migration, &<_>::default());
-        let holders =
-            own_dependents(&account, &migration, &<_>::default(), &[subject_of(Policy, "team")]);
+        let holders = own_dependents(
+            &account,
+            &migration,
+            &<_>::default(),
+            &[subject_of(Policy, "team")],
+            &<_>::default(),
+        );
 
         assert!(matches!(&strays[..], [it] if it.starts_with("the user 'renamed'")), "{strays:?}");
         assert_eq!(
@@ -426,7 +431,14 @@ mod tests {
             (migration_of(&names), plan_with_holder("readwrite", "s3:GetObject"));
 
         let listed = names.map(|it| {
-            own_dependents(&account, &migration, &plan.request, &[subject_of(it.0, it.1)]).len()
+            own_dependents(
+                &account,
+                &migration,
+                &plan.request,
+                &[subject_of(it.0, it.1)],
+                &<_>::default(),
+            )
+            .len()
         });
 
         assert_eq!(listed, [1, 1, 0]);
@@ -450,6 +462,7 @@ mod tests {
                 &migration,
                 &plan_of(&json!({"users.json": users})).request,
                 &subjects,
+                &<_>::default(),
             );
             Vec::from_iter(lines.iter().map(|it| it.split('\'').nth(1).unwrap().to_owned()))
         };
