@@ -461,7 +461,8 @@ def test_a_successor_does_not_hide_the_last_revocations_of_its_predecessor(archi
 
 
 @pytest.mark.lengthy
-def test_a_bucket_that_is_closed_and_deleted_between_two_saves_returns_private(archive: Archive) -> None:
+@pytest.mark.parametrize("is_saved", [True, False])
+def test_a_bucket_that_is_closed_and_deleted_at_once_returns_private(archive: Archive, is_saved: bool) -> None:
     old, public = archive.production, {**allow("s3:GetObject", "arn:aws:s3:::photos/*"), "Principal": "*"}
     old.s3().create_bucket(Bucket="other")
     old.s3().put_bucket_policy(**PHOTOS, Policy=policy(public))
@@ -470,9 +471,12 @@ def test_a_bucket_that_is_closed_and_deleted_between_two_saves_returns_private(a
     for name in GOOD:
         old.s3().delete_object(**PHOTOS, Key=name)
     archive.save(old)
+    if not is_saved:
+        old.cli("backup", "stop")
     old.s3().delete_bucket_policy(**PHOTOS)
     old.s3().delete_bucket(**PHOTOS)
-    archive.save(old)
+    if is_saved:
+        archive.save(old)
 
     assert "Withheld" in archive.run(old, "restore", "photos", "--to", before, code=3)
 

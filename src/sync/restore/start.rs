@@ -82,6 +82,29 @@ fn refusal(reason: impl std::fmt::Display) -> ArchiveError {
     ArchiveError::Other(reason.to_string())
 }
 
+/// Closes the buckets in `entries` that this cluster has changed and deleted since the `last` commit.
+fn close_unsaved_deletions(
+    registry: &Registry,
+    last: &Commit,
+    entries: &mut [Entry],
+) -> Vec<String> {
+    let mut notes = Vec::new();
+    for entry in entries {
+        let saved =
+            if let Entry::Bucket(it) = &*entry { last.bucket(it.name.as_str()) } else { None };
+        let Some(saved) = saved.filter(|it| registry.bucket_by_id(it.id).is_none()) else {
+            continue;
+        };
+        if registry
+            .bucket_checksum(saved.id, &saved.name)
+            .is_some_and(|it| Some(it) != saved.checksum)
+        {
+            notes.extend(close_unseen_buckets(std::slice::from_mut(entry), &[]));
+        }
+    }
+    notes
+}
+
 /// A restore that has passed its checks.
 pub struct PreparedRestore {
     /// The entries that the caller imports between [`PreparedRestore::announce`] and [`PreparedRestore::begin`].
@@ -243,13 +266,17 @@ impl RestoreBackupRequest {
         };
         let (mut wanted, mut doubt) =
             (Vec::from_iter(source.entries.extract_if(.., is_wanted)), None);
+        let mut last_commit = None;
         // The last policies of deleted buckets come first, because they may read the tags of identities.
         let (deleted, mut gone) =
             (self.last_commits.iter().map(|it| (it.0, Some(it.1))), Vec::new());
         for (commit, names) in deleted.chain(self.later_commits.iter().map(|it| (it, None))) {
             // An attacker may have written that commit, and must not be able to prevent the restore.
             let mut entries = match self.open(replicator, commit).await {
-                Ok(it) => Some(it.entries),
+                Ok(it) => {
+                    last_commit = Some(it.commit);
+                    Some(it.entries)
+                }
                 Err(error) if error.is_transient() => return Err(error),
                 Err(error) => {
                     doubt = Some(format!("access that was revoked later may return: {error}"));
@@ -275,6 +302,8 @@ impl RestoreBackupRequest {
             }
             withheld.narrowed.extend(close_unseen_buckets(&mut wanted, seen));
         }
+        let last_commit = last_commit.as_ref().unwrap_or(&source.commit);
+        withheld.narrowed.extend(close_unsaved_deletions(registry, last_commit, &mut wanted));
         withheld.narrowed.extend(registry.withhold_local_revocations(&mut wanted));
         withheld.narrowed.extend(registry.unimported_identities(&wanted));
         withheld.narrowed.dedup();
