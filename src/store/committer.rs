@@ -79,7 +79,7 @@ impl CommitWait {
 pub(super) struct ObservedRow {
     pub(super) value: Option<Bytes>,
     family: Family,
-    pub(super) pending: Option<u64>,
+    pending: Option<u64>,
     failures: u64,
 }
 

@@ -107,8 +107,7 @@ impl Repair {
         Ok(count)
     }
 
-    /// Returns one page of the selected rows.
-    pub(super) async fn select(
+    async fn select(
         &self,
         (partition, table): (Partition, TableId),
         selection: Selection,
