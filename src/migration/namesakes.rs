@@ -91,17 +91,31 @@ fn matching(request: &IamImportRequest, account: &Account) -> Vec<Name> {
     found
 }
 
-/// Adds the time of the copy to a record of version 0.4.0, which stored all identities in one change.
-pub(super) fn note_unrecorded_copy(
+/// Adds the times of the copies to a record of version 0.4.0, which has none. Each of its starts stored identities
+/// in one change, and the operator repeats the source's later changes by hand, so every change since the first
+/// start counts if it has created an identity that equals the source's. Describes the copies that differ.
+pub(super) fn note_unrecorded_copies(
     migration: &mut Migration,
     account: &Account,
     request: &IamImportRequest,
-) {
-    if migration.fingerprints.contains_key(UNRECORDED) && migration.copy_times.is_empty() {
-        let times =
-            matching(request, account).into_iter().filter_map(|it| Some(find(account, &it)?.1));
-        migration.copy_times.extend(times.filter(|it| it.0 >= migration.started_unix_ms).min());
+) -> Vec<String> {
+    if !migration.fingerprints.contains_key(UNRECORDED) {
+        return Vec::new();
     }
+    let equal = SortedSet::from_iter(matching(request, account));
+    for (_, time) in equal.iter().filter_map(|it| find(account, it)) {
+        if time.0 >= migration.started_unix_ms && !migration.copy_times.contains(&time) {
+            migration.copy_times.push(time);
+        }
+    }
+    let names = entities(request).into_iter().map(|it| it.0);
+    names
+        .filter(|it| !equal.contains(it) && is_copy(account, &migration.copy_times, it))
+        .map(|(kind, name)| {
+            let subject = subject_of(kind, &name);
+            format!("{subject}: it differs from the source's, but counts as its copy, which the source's state may replace; check it")
+        })
+        .collect()
 }
 
 /// Returns the identities of `account` that `migration` may replace.

@@ -19,7 +19,7 @@ use super::changed_settings::{
 };
 use super::inventory::Inventory;
 use super::namesakes::{
-    Name, conflicts_of, copies_in, is_builtin, note_unrecorded_copy, own_dependents, release,
+    Name, conflicts_of, copies_in, is_builtin, note_unrecorded_copies, own_dependents, release,
     skip_conflicts, strays_in,
 };
 use super::start::{Migrator, identity_error, owner_of};
@@ -76,13 +76,14 @@ impl Migrator<'_> {
         let registry = self.registry();
         // An unreadable account proves no copy, and must not block the acceptance.
         let (account, mut known) = (self.owner_account().ok(), migration.clone());
-        if let Some((account, plan)) = account.as_ref().zip(inventory.identities.as_ref()) {
-            note_unrecorded_copy(&mut known, account, &plan.request);
-        }
+        let differing = account
+            .as_ref()
+            .zip(inventory.identities.as_ref())
+            .map(|(account, plan)| note_unrecorded_copies(&mut known, account, &plan.request));
+        differing.into_iter().flatten().for_each(|it| inventory.lose(LossKind::Access, it));
         let begin = |it: &mut Migration| {
-            if it.copy_times.is_empty() {
-                it.copy_times.clone_from(&known.copy_times);
-            }
+            let new = known.copy_times.iter().filter(|time| !it.copy_times.contains(time));
+            it.copy_times.extend(Vec::from_iter(new));
             begin_copy(it, subjects);
         };
         self.importer.edit_migration(Stage::Running, &begin).await?;
@@ -207,7 +208,7 @@ mod tests {
         DirectorySpec, Migration, SourceSpec, Stage, UNRECORDED,
     };
 
-    use super::{conflicts_of, copies_in, narrow, note_unrecorded_copy};
+    use super::{conflicts_of, copies_in, narrow, note_unrecorded_copies};
     use crate::changed_settings::subject_of;
     use crate::namesakes::{check_copies, own_dependents, release, strays_in, unused_time};
 
@@ -582,25 +583,32 @@ mod tests {
     }
 
     #[test]
-    fn record_without_digests_claims_only_the_first_matching_change_since_its_start() {
+    fn record_without_digests_claims_each_matching_change_and_lists_the_copies_that_differ() {
         let account = account_with(|edit| {
             edit.set_time(UnixMillis(2));
             add_user(edit, "older", "source-secret");
             copy(edit, |edit| add_user(edit, "same", "source-secret"));
             copy(edit, |edit| add_user(edit, "changed", "former-secret"));
-            add_user(edit, "later", "source-secret");
+            edit.set_time(UnixMillis(7));
+            add_key(edit, None, "restarted", "source-secret");
+            edit.set_time(LOCAL);
+            add_user(edit, "own", "local-secret");
         });
         let user = source_user("source-secret");
-        let plan = plan_of(
-            &json!({"users.json": {"older": user, "same": user, "changed": user, "later": user}}),
-        );
+        let plan = plan_of(&json!({
+            "users.json": {"older": user, "same": user, "changed": user, "own": user},
+            "svcaccts.json": {"restarted": source_key("minioadmin")},
+        }));
         let mut migration =
             Migration { started_unix_ms: 3, copy_times: Vec::new(), ..migration_of(&[]) };
         migration.fingerprints.insert(UNRECORDED.to_owned(), 0);
 
-        note_unrecorded_copy(&mut migration, &account, &plan.request);
+        let listed = note_unrecorded_copies(&mut migration, &account, &plan.request);
 
         let copies = copies_in(&account, &migration, &plan.request);
-        assert_eq!(Vec::from_iter(copies), ["changed", "same"].map(|it| (User, it.to_owned())));
+        let expected = [(User, "changed"), (User, "same"), (AccessKey, "restarted")];
+        assert_eq!(copies.len(), expected.len());
+        assert!(expected.iter().all(|it| copies.contains(&(it.0, it.1.to_owned()))));
+        assert!(matches!(&listed[..], [it] if it.starts_with("the user 'changed'")), "{listed:?}");
     }
 }

@@ -30,7 +30,8 @@ use super::changed_settings::note_start;
 use super::inventory::{Inventory, Readers, label_of, source_of};
 use super::minio_config::MinioSettings;
 use super::namesakes::{
-    Name, check_copies, conflicts_of, copies_in, note_unrecorded_copy, skip_conflicts, unused_time,
+    Name, check_copies, conflicts_of, copies_in, note_unrecorded_copies, skip_conflicts,
+    unused_time,
 };
 
 /// The number of dropped settings that the record of a migration retains.
@@ -281,13 +282,16 @@ impl Migrator<'_> {
     ) -> Result<(), ImportError> {
         let Some(plan) = &mut inventory.identities else { return Ok(()) };
         let account = self.registry().account(owner).map_err(identity_error)?;
+        let mut differing = Vec::new();
         let copies = earlier.map(|earlier| {
-            note_unrecorded_copy(earlier, &account, &plan.request);
+            differing = note_unrecorded_copies(earlier, &account, &plan.request);
             copies_in(&account, earlier, &plan.request)
         });
         let conflicts = conflicts_of(&mut plan.request, &account, &copies.unwrap_or_default());
         skip_conflicts(plan, &conflicts);
-        self.check_identities(plan, owner, &[]).await
+        self.check_identities(plan, owner, &[]).await?;
+        differing.into_iter().for_each(|it| inventory.lose(LossKind::Access, it));
+        Ok(())
     }
 
     fn record_of(

@@ -200,6 +200,7 @@ fn advice(status: &MigrationStatus) -> Vec<String> {
         }
         (MigrationState::Blocked, _) if status.changed == [UNRECORDED] => &[
             "Version 0.4.0 began this migration, and neither recorded nor checked the source's settings.",
+            "Identities that were created since then, and that equal the source's, count as its copies.",
             "Next: repeat here any changes that were made there, and run: quorate migrate compare --skip-failed=changes",
         ],
         (MigrationState::Blocked, _) if status.changed == [UNREADABLE] => &[
