@@ -321,7 +321,10 @@ impl BucketRow {
         if self.state == BucketState::Deleted {
             return self.last_checksum;
         }
-        let encoded = encode_message(&self.to_entry()).ok()?;
+        let mut entry = self.to_entry();
+        // It gives no access, and a deletion may be preceded by its change.
+        entry.settings.placement = None;
+        let encoded = encode_message(&entry).ok()?;
         Some(Crc32c::of(&encoded).0)
     }
 }
@@ -394,6 +397,12 @@ impl Registry {
         } else {
             row.last_checksum.filter(|_| row.former.last() == Some(&id))
         }
+    }
+
+    /// Returns whether this cluster may have had the bucket `id` under `name`.
+    #[must_use]
+    pub fn may_have_had(&self, id: BucketId, name: &str) -> bool {
+        self.cache.bucket_row(name).is_some_and(|row| row.may_follow(id))
     }
 
     /// Returns an entry from this node's replica.

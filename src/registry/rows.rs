@@ -182,6 +182,11 @@ impl BucketRow {
         self.former.iter().copied().chain([self.id]).skip(surplus).collect()
     }
 
+    /// Returns whether this row is that of `id`, or may have replaced it.
+    pub(super) fn may_follow(&self, id: BucketId) -> bool {
+        self.id == id || self.former.contains(&id) || self.former.len() >= MAX_PREDECESSORS
+    }
+
     /// Converts the row to the record that the frontends use.
     pub fn record(&self) -> BucketRecord {
         BucketRecord {

@@ -461,8 +461,10 @@ def test_a_successor_does_not_hide_the_last_revocations_of_its_predecessor(archi
 
 
 @pytest.mark.lengthy
-@pytest.mark.parametrize("is_saved", [True, False])
-def test_a_bucket_that_is_closed_and_deleted_at_once_returns_private(archive: Archive, is_saved: bool) -> None:
+@pytest.mark.parametrize(("is_saved", "successors"), [(True, 0), (False, 0), (False, 1)])
+def test_a_bucket_that_is_closed_and_deleted_at_once_returns_private(
+    archive: Archive, is_saved: bool, successors: int
+) -> None:
     old, public = archive.production, {**allow("s3:GetObject", "arn:aws:s3:::photos/*"), "Principal": "*"}
     old.s3().create_bucket(Bucket="other")
     old.s3().put_bucket_policy(**PHOTOS, Policy=policy(public))
@@ -475,6 +477,9 @@ def test_a_bucket_that_is_closed_and_deleted_at_once_returns_private(archive: Ar
         old.cli("backup", "stop")
     old.s3().delete_bucket_policy(**PHOTOS)
     old.s3().delete_bucket(**PHOTOS)
+    for _ in range(successors):
+        old.s3().create_bucket(**PHOTOS)
+        old.s3().delete_bucket(**PHOTOS)
     if is_saved:
         archive.save(old)
 

@@ -82,7 +82,7 @@ fn refusal(reason: impl std::fmt::Display) -> ArchiveError {
     ArchiveError::Other(reason.to_string())
 }
 
-/// Closes the buckets in `entries` that this cluster has changed and deleted since the `last` commit.
+/// Closes the buckets in `entries` that this cluster has deleted since the `last` commit, and may have changed first.
 fn close_unsaved_deletions(
     registry: &Registry,
     last: &Commit,
@@ -95,10 +95,9 @@ fn close_unsaved_deletions(
         let Some(saved) = saved.filter(|it| registry.bucket_by_id(it.id).is_none()) else {
             continue;
         };
-        if registry
-            .bucket_checksum(saved.id, &saved.name)
-            .is_some_and(|it| Some(it) != saved.checksum)
-        {
+        let known = registry.bucket_checksum(saved.id, &saved.name);
+        let is_unchanged = known.is_some() && known == saved.checksum;
+        if !is_unchanged && registry.may_have_had(saved.id, &saved.name) {
             notes.extend(close_unseen_buckets(std::slice::from_mut(entry), &[]));
         }
     }
