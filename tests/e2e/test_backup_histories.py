@@ -1,0 +1,144 @@
+"""Restores that follow earlier restores, successors, transfers and revocations, and what they report."""
+
+import threading
+
+import data_cdb732a as stored
+import pytest
+
+from answers import assert_same, attempt
+from backup_pair import status
+from cluster import until
+from content import KIB
+from data_0e08512 import Facts
+from iam_accounts import Account, allow, policy
+from replicas import ENABLED, PATIENCE_SECONDS
+from test_backup_archive import LARGE, PHOTOS, Archive, NewNode, archive, new_node, provider, store  # noqa: F401
+from test_backup_commands import Clusters
+from test_fixtures_cdb732a import backup  # noqa: F401 (a fixture)
+from test_ransomware import GOOD, contents
+
+# ruff: noqa: F811
+
+REVOKED = "access that was revoked later may return"
+
+
+@pytest.mark.lengthy
+def test_latest_does_not_continue_a_finished_restore_to_an_earlier_time(archive: Archive, new_node: NewNode) -> None:
+    old, new, key = archive.production, new_node(), archive.production.cluster.key
+    expiry = {**ENABLED, "ID": "old", "Filter": {}, "Expiration": {"Days": 30}}
+    old.s3().put_bucket_lifecycle_configuration(**PHOTOS, LifecycleConfiguration={"Rules": [expiry]})
+    archive.run(old, "setup")
+    before = archive.proven_second(old)
+    old.s3().put_object(**PHOTOS, Key="later", Body=b"later")
+    archive.save(old)
+    old.kill()
+    archive.run(new, "restore", "--to", "latest")
+    # This name comes first in the list of restores.
+    archive.run(new, "restore", "photos", "--as", "earlier", "--to", before)
+
+    archive.run(new, "restore", "--to", "latest", "--resume-lifecycle")
+
+    s3 = new.s3(key)
+    rules = [s3.get_bucket_lifecycle_configuration(Bucket=it)["Rules"][0] for it in ("photos", "earlier")]
+    assert [it["Status"] for it in rules] == ["Enabled", "Disabled"]
+    assert contents(s3, "photos") == GOOD | {"later": b"later"}
+
+
+@pytest.mark.lengthy
+def test_latest_does_not_continue_a_running_restore_to_an_earlier_time(archive: Archive) -> None:
+    node, opened, restore = archive.production, threading.Event(), ("restore", "photos", "--as", "again", "--to")
+    node.s3().put_object(**PHOTOS, Key="large", Body=LARGE)
+    archive.run(node, "setup")
+    before = archive.proven_second(node)
+    node.s3().put_object(**PHOTOS, Key="later", Body=b"later")
+    archive.save(node)
+
+    def hold_large_bodies(body: bytes) -> bytes:
+        if len(body) > 60 * KIB:
+            opened.wait(PATIENCE_SECONDS)
+        return body
+
+    def is_running() -> bool:
+        return [it["state"] for it in status(node)["restores"]] == ["running"]
+
+    archive.relay.rewrite = hold_large_bodies
+    with archive.start(node, *restore, before) as process:
+        try:
+            until(is_running, PATIENCE_SECONDS, lambda: str(status(node)))
+            for flags in (("--dry-run",), ()):
+                assert "is being restored to another time" in archive.run(node, *restore, "latest", *flags, code=1)
+        finally:
+            process.kill()
+            opened.set()
+
+
+@pytest.mark.lengthy
+@pytest.mark.parametrize("was_upgraded", [False, True])
+def test_a_successor_does_not_vouch_for_a_backup_of_0_4_0(
+    backup: tuple[Clusters, Facts], new_node: NewNode, was_upgraded: bool
+) -> None:
+    (clusters, facts), successor = backup, new_node()
+    if was_upgraded:
+        clusters.production.start(wait="ready")
+        clusters.run(clusters.production, "setup")
+        clusters.production.kill()
+    clusters.run(successor, "restore", "--to", facts["good"])
+    clusters.run(successor, "setup", "--replace")
+
+    output = clusters.run(new_node(), "restore", "--to", facts["good"], code=3)
+
+    assert f"{REVOKED}: another cluster saved the last settings" in output
+    assert ("only the last of several lineages was compared" in output) == was_upgraded
+
+
+@pytest.mark.lengthy
+def test_a_damaged_last_manifest_of_0_4_0_is_reported(backup: tuple[Clusters, Facts], new_node: NewNode) -> None:
+    (clusters, facts), new = backup, new_node()
+    clusters.backup.s3().put_object(Bucket="quorate-backup", Key="m/manifest!!", Body=b"damaged")
+
+    output = clusters.run(new, "restore", "--to", facts["good"], code=3)
+
+    assert f"{REVOKED}: cannot read quorate-backup/manifest" in output
+    for bucket in stored.BACKED_UP:
+        assert_same(stored.current_objects(new, tuple(facts["key"]), bucket), facts["current"][bucket])
+
+
+@pytest.mark.lengthy
+def test_the_restrictions_of_a_restored_bucket_count_after_its_transfer(archive: Archive) -> None:
+    node, s3 = archive.production, archive.production.s3()
+    s3.create_bucket(Bucket="other")
+    s3.put_bucket_policy(**PHOTOS, Policy=policy({**allow("s3:GetObject", "arn:aws:s3:::photos/*"), "Principal": "*"}))
+    archive.run(node, "setup")
+    before = archive.proven_second(node)
+    for name in GOOD:
+        s3.delete_object(**PHOTOS, Key=name)
+    s3.delete_bucket(**PHOTOS)
+    archive.save(node)
+    # After the restore and the transfer, the bucket has neither its saved creation time nor its saved owner.
+    archive.run(node, "restore", "photos", "--to", before)
+    s3.delete_bucket_policy(**PHOTOS)
+    node.cli("bucket", "set-owner", "photos", Account(node).key[0])
+    archive.save(node)
+
+    assert "Withheld: bucket photos" in archive.run(node, "restore", "photos", "--as", "again", "--to", before, code=3)
+
+    assert attempt(s3.get_bucket_policy, Bucket="again") == {"Error": 404} and contents(s3, "again") == GOOD
+
+
+@pytest.mark.lengthy
+def test_a_repeated_restore_names_the_access_that_its_bucket_keeps(archive: Archive) -> None:
+    node, kept = archive.production, "bucket again exists already, and keeps the access that it gives"
+    first, second = keys = [Account(node).key for _ in range(2)]
+    for key in keys:
+        node.cli("key", "grant", key[0], "photos", "--read")
+    archive.run(node, "setup")
+    restore = ("restore", "photos", "--as", "again", "--to", archive.proven_second(node))
+    node.cli("key", "revoke", first[0], "photos")
+    for _ in range(2):
+        assert kept not in archive.run(node, *restore, code=3)
+    node.cli("key", "revoke", second[0], "photos")
+
+    assert kept in archive.run(node, *restore, code=3)
+
+    assert attempt(node.s3(first).head_object, Bucket="again", Key="key-0") == {"Error": 403}
+    assert node.s3(second).get_object(Bucket="again", Key="key-0")["Body"].read() == GOOD["key-0"]
