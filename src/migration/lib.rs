@@ -19,6 +19,7 @@ mod second_copy;
 mod server_settings;
 mod start;
 mod take_over;
+mod unrecorded;
 
 pub use check::{CheckReport, SpaceEstimate, check};
 pub use inventory::{OPENER, source_of};

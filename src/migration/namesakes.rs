@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use quorate_admin::admin_api::ImportedKind::{AccessKey, Group, Policy, User};
 use quorate_admin::admin_api::{
-    IamImportRequest, IamPlan, ImportedGroup, ImportedKind, ImportedPolicy, RejectedEntity,
+    IamImportRequest, IamPlan, ImportedKind, ImportedPolicy, RejectedEntity,
 };
 use quorate_base::env::UnixMillis;
 use quorate_base::types::SortedSet;
@@ -24,7 +24,7 @@ use super::inventory::digest;
 pub(super) type Name = (ImportedKind, String);
 
 /// Returns the identities of `request`, each with the names of its policies.
-fn entities(request: &IamImportRequest) -> Vec<(Name, &[String])> {
+pub(super) fn entities(request: &IamImportRequest) -> Vec<(Name, &[String])> {
     let IamImportRequest { policies, groups, users, access_keys, .. } = request;
     let none: &[String] = &[];
     let mut all = Vec::from_iter(policies.iter().map(|it| ((Policy, it.name.clone()), none)));
@@ -36,7 +36,10 @@ fn entities(request: &IamImportRequest) -> Vec<(Name, &[String])> {
 
 /// Returns the exact name and the creation time of the identity that `account` finds by this name. A built-in
 /// policy has none.
-fn find<'a>(account: &'a Account, (kind, name): &Name) -> Option<(&'a String, UnixMillis)> {
+pub(super) fn find<'a>(
+    account: &'a Account,
+    (kind, name): &Name,
+) -> Option<(&'a String, UnixMillis)> {
     let identity = |kind| account.identity(kind, name).ok().map(|it| (&it.name, it.created));
     match kind {
         Policy => {
@@ -49,7 +52,7 @@ fn find<'a>(account: &'a Account, (kind, name): &Name) -> Option<(&'a String, Un
     }
 }
 
-fn is_copy(account: &Account, times: &[UnixMillis], identity: &Name) -> bool {
+pub(super) fn is_copy(account: &Account, times: &[UnixMillis], identity: &Name) -> bool {
     find(account, identity).is_some_and(|(name, time)| *name == identity.1 && times.contains(&time))
 }
 
@@ -58,64 +61,13 @@ pub(super) fn is_builtin(account: &Account, name: &str) -> bool {
     account.policy_by_name(name).is_ok_and(|it| it.is_builtin && it.name == name)
 }
 
-fn has_policy(account: &Account, policy: &ImportedPolicy) -> bool {
+pub(super) fn has_policy(account: &Account, policy: &ImportedPolicy) -> bool {
     account.policy_by_name(&policy.name).is_ok_and(|it| {
         let document = it.document();
         it.name == policy.name
             && document.is_minio()
             && digest(document.text().as_bytes()) == digest(policy.document.as_bytes())
     })
-}
-
-fn has_group(account: &Account, group: &ImportedGroup) -> bool {
-    account.identity(IdentityKind::Group, &group.name).is_ok_and(|it| {
-        let attached = SortedSet::from_iter(account.attached_to(it).map(|policy| &policy.name));
-        it.name == group.name
-            && it.inline.is_empty()
-            && attached == SortedSet::from_iter(&group.policies)
-    })
-}
-
-/// Returns the identities of `request` that `account` has with the same document, policies or secret.
-fn matching(request: &IamImportRequest, account: &Account) -> Vec<Name> {
-    let has_key = |id: &str, secret: &str| account.key(id).is_ok_and(|it| it.secret.0 == secret);
-    let IamImportRequest { policies, groups, users, access_keys, .. } = request;
-    let policies = policies.iter().filter(|it| has_policy(account, it));
-    let groups = groups.iter().filter(|it| has_group(account, it));
-    let users = users.iter().filter(|it| has_key(&it.name, &it.secret_access_key));
-    let keys = access_keys.iter().filter(|it| has_key(&it.access_key_id, &it.secret_access_key));
-    let mut found = Vec::from_iter(policies.map(|it| (Policy, it.name.clone())));
-    found.extend(groups.map(|it| (Group, it.name.clone())));
-    found.extend(users.map(|it| (User, it.name.clone())));
-    found.extend(keys.map(|it| (AccessKey, it.access_key_id.clone())));
-    found
-}
-
-/// Adds the times of the copies to a record of version 0.4.0, which has none. Each of its starts stored identities
-/// in one change, and the operator repeats the source's later changes by hand, so every change since the first
-/// start counts if it has created an identity that equals the source's. Describes the copies that differ.
-pub(super) fn note_unrecorded_copies(
-    migration: &mut Migration,
-    account: &Account,
-    request: &IamImportRequest,
-) -> Vec<String> {
-    if !migration.fingerprints.contains_key(UNRECORDED) {
-        return Vec::new();
-    }
-    let equal = SortedSet::from_iter(matching(request, account));
-    for (_, time) in equal.iter().filter_map(|it| find(account, it)) {
-        if time.0 >= migration.started_unix_ms && !migration.copy_times.contains(&time) {
-            migration.copy_times.push(time);
-        }
-    }
-    let names = entities(request).into_iter().map(|it| it.0);
-    names
-        .filter(|it| !equal.contains(it) && is_copy(account, &migration.copy_times, it))
-        .map(|(kind, name)| {
-            let subject = subject_of(kind, &name);
-            format!("{subject}: it differs from the source's, but counts as its copy, which the source's state may replace; check it")
-        })
-        .collect()
 }
 
 /// Returns the identities of `account` that `migration` may replace.
@@ -151,7 +103,7 @@ pub(super) fn release(
 }
 
 /// Returns the users, groups, service accounts and policies of `account`, each with its creation time.
-fn identities_in(account: &Account) -> Vec<(Name, UnixMillis)> {
+pub(super) fn identities_in(account: &Account) -> Vec<(Name, UnixMillis)> {
     let mut all = Vec::new();
     for (kind, table) in [(User, IdentityKind::User), (Group, IdentityKind::Group)] {
         all.extend(account.identities(table).map(|it| ((kind, it.name.clone()), it.created)));

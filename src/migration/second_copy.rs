@@ -19,10 +19,10 @@ use super::changed_settings::{
 };
 use super::inventory::Inventory;
 use super::namesakes::{
-    Name, conflicts_of, copies_in, is_builtin, note_unrecorded_copies, own_dependents, release,
-    skip_conflicts, strays_in,
+    Name, conflicts_of, copies_in, is_builtin, own_dependents, release, skip_conflicts, strays_in,
 };
 use super::start::{Migrator, identity_error, owner_of};
+use super::unrecorded::{keep_copies, note_copies};
 
 /// Limits `plan` to those of `subjects` that can be stored without touching the own identities of `account`.
 /// Returns the earlier copies that must first lose their rights.
@@ -79,11 +79,10 @@ impl Migrator<'_> {
         let differing = account
             .as_ref()
             .zip(inventory.identities.as_ref())
-            .map(|(account, plan)| note_unrecorded_copies(&mut known, account, &plan.request));
+            .map(|(account, plan)| note_copies(&mut known, account, &plan.request));
         differing.into_iter().flatten().for_each(|it| inventory.lose(LossKind::Access, it));
         let begin = |it: &mut Migration| {
-            let new = known.copy_times.iter().filter(|time| !it.copy_times.contains(time));
-            it.copy_times.extend(Vec::from_iter(new));
+            keep_copies(it, &known);
             begin_copy(it, subjects);
         };
         self.importer.edit_migration(Stage::Running, &begin).await?;
@@ -208,7 +207,7 @@ mod tests {
         DirectorySpec, Migration, SourceSpec, Stage, UNRECORDED,
     };
 
-    use super::{conflicts_of, copies_in, narrow, note_unrecorded_copies};
+    use super::{conflicts_of, copies_in, keep_copies, narrow, note_copies};
     use crate::changed_settings::subject_of;
     use crate::namesakes::{check_copies, own_dependents, release, strays_in, unused_time};
 
@@ -583,32 +582,42 @@ mod tests {
     }
 
     #[test]
-    fn record_without_digests_claims_each_matching_change_and_lists_the_copies_that_differ() {
+    fn record_without_digests_claims_each_matching_change_and_lists_every_difference() {
         let account = account_with(|edit| {
             edit.set_time(UnixMillis(2));
             add_user(edit, "older", "source-secret");
-            copy(edit, |edit| add_user(edit, "same", "source-secret"));
-            copy(edit, |edit| add_user(edit, "changed", "former-secret"));
+            copy(edit, |edit| {
+                add_user(edit, "changed", "former-secret");
+                add_user(edit, "detached", "source-secret");
+                add_user(edit, "same", "source-secret");
+            });
             edit.set_time(UnixMillis(7));
             add_key(edit, None, "restarted", "source-secret");
+            add_key(edit, None, "revoked", "source-secret");
             edit.set_time(LOCAL);
             add_user(edit, "own", "local-secret");
+            add_user(edit, "unknown", "local-secret");
         });
-        let user = source_user("source-secret");
+        let (user, key) = (source_user("source-secret"), source_key("minioadmin"));
+        let (writer, mut revoked) = (json!({"policy": "readwrite"}), key.clone());
+        revoked["status"] = json!("off");
         let plan = plan_of(&json!({
-            "users.json": {"older": user, "same": user, "changed": user, "own": user},
-            "svcaccts.json": {"restarted": source_key("minioadmin")},
+            "users.json": {"older": user, "same": user, "changed": user, "detached": user, "own": user},
+            "user_mappings.json": {"older": writer, "same": writer, "changed": writer},
+            "svcaccts.json": {"restarted": key, "revoked": revoked},
         }));
-        let mut migration =
+        let mut stored =
             Migration { started_unix_ms: 3, copy_times: Vec::new(), ..migration_of(&[]) };
-        migration.fingerprints.insert(UNRECORDED.to_owned(), 0);
+        stored.fingerprints.insert(UNRECORDED.to_owned(), 0);
+        let mut known = stored.clone();
 
-        let listed = note_unrecorded_copies(&mut migration, &account, &plan.request);
+        stored.not_kept = note_copies(&mut known, &account, &plan.request);
 
-        let copies = copies_in(&account, &migration, &plan.request);
-        let expected = [(User, "changed"), (User, "same"), (AccessKey, "restarted")];
-        assert_eq!(copies.len(), expected.len());
-        assert!(expected.iter().all(|it| copies.contains(&(it.0, it.1.to_owned()))));
-        assert!(matches!(&listed[..], [it] if it.starts_with("the user 'changed'")), "{listed:?}");
+        let listed = stored.not_kept.iter().map(|it| it.split('\'').nth(1).unwrap());
+        assert_eq!(Vec::from_iter(listed), ["changed", "detached", "own", "unknown", "revoked"]);
+        keep_copies(&mut stored, &known);
+        assert!(stored.not_kept.is_empty());
+        let copies = copies_in(&account, &stored, &plan.request).into_iter().map(|it| it.1);
+        assert_eq!(Vec::from_iter(copies), ["changed", "detached", "same", "restarted", "revoked"]);
     }
 }

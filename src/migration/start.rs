@@ -29,10 +29,8 @@ use super::bucket_plan::BucketPlan;
 use super::changed_settings::note_start;
 use super::inventory::{Inventory, Readers, label_of, source_of};
 use super::minio_config::MinioSettings;
-use super::namesakes::{
-    Name, check_copies, conflicts_of, copies_in, note_unrecorded_copies, skip_conflicts,
-    unused_time,
-};
+use super::namesakes::{Name, check_copies, conflicts_of, copies_in, skip_conflicts, unused_time};
+use super::unrecorded;
 
 /// The number of dropped settings that the record of a migration retains.
 const NOT_KEPT_MAX: usize = 200;
@@ -284,7 +282,7 @@ impl Migrator<'_> {
         let account = self.registry().account(owner).map_err(identity_error)?;
         let mut differing = Vec::new();
         let copies = earlier.map(|earlier| {
-            differing = note_unrecorded_copies(earlier, &account, &plan.request);
+            differing = unrecorded::note_copies(earlier, &account, &plan.request);
             copies_in(&account, earlier, &plan.request)
         });
         let conflicts = conflicts_of(&mut plan.request, &account, &copies.unwrap_or_default());

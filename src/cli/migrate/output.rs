@@ -200,7 +200,6 @@ fn advice(status: &MigrationStatus) -> Vec<String> {
         }
         (MigrationState::Blocked, _) if status.changed == [UNRECORDED] => &[
             "Version 0.4.0 began this migration, and neither recorded nor checked the source's settings.",
-            "Identities that were created since then, and that equal the source's, count as its copies.",
             "Next: repeat here any changes that were made there, and run: quorate migrate compare --skip-failed=changes",
         ],
         (MigrationState::Blocked, _) if status.changed == [UNREADABLE] => &[
@@ -236,7 +235,9 @@ fn advice(status: &MigrationStatus) -> Vec<String> {
         (MigrationState::Ready, _) => &["Next: quorate migrate finish"],
         _ => &[],
     };
-    texts.iter().map(|text| (*text).to_owned()).collect()
+    let adoption = "Identities that were created here since the start, and that MinIO has too, count as its copies.";
+    let adopts = is_taken_over && status.changed.iter().any(|it| it == UNRECORDED);
+    adopts.then_some(&adoption).into_iter().chain(texts).map(|text| (*text).to_owned()).collect()
 }
 
 pub(super) fn status(status: &MigrationStatus) -> String {
