@@ -29,6 +29,7 @@ impl Registry {
             id: new_bucket_id(&self.coordinator, row.n),
             epoch: row.epoch.saturating_add(1),
             former: row.predecessors_including_self(),
+            last_checksum: row.entry_checksum(),
             ..row.clone()
         };
         match self.replace_locally(Some(&row), &renewed, Propagation::Quorum).await {

@@ -316,17 +316,22 @@ impl BucketRow {
         }
     }
 
-    /// Returns the checksum of the bucket's entry, or of its last one.
+    /// Returns the checksum of the access that the bucket gives, or last gave.
     pub(super) fn entry_checksum(&self) -> Option<u32> {
-        if self.state == BucketState::Deleted {
-            return self.last_checksum;
+        match self.state {
+            BucketState::Deleted => self.last_checksum,
+            _ => access_checksum(&self.owner, &self.settings),
         }
-        let mut entry = self.to_entry();
-        // It gives no access, and a deletion may be preceded by its change.
-        entry.settings.placement = None;
-        let encoded = encode_message(&entry).ok()?;
-        Some(Crc32c::of(&encoded).0)
     }
+}
+
+/// Returns the checksum of everything that a restore may have to withhold from a bucket.
+fn access_checksum(owner: &OwnerId, settings: &BucketSettings) -> Option<u32> {
+    let BucketSettings { grants, acl, policy, logging, subscriptions, .. } = settings;
+    let targets = Vec::from_iter(subscriptions.of(Purpose::Notification).map(|it| &it.target));
+    let (blocked, heeds_acls) = (settings.blocked(), settings.heeds_object_acls());
+    let access = (owner, grants, acl, policy, logging, targets, blocked, heeds_acls);
+    Some(Crc32c::of(&encode_message(&access).ok()?).0)
 }
 
 impl PortableRow for BucketRow {
@@ -388,7 +393,7 @@ impl Registry {
         next.with_entry_changed(unchanged.map(R::entry_changed))
     }
 
-    /// Returns the checksum of a bucket's entry. A deleted bucket keeps its last one until its name is deleted again.
+    /// Returns the checksum of a bucket's access. A deleted bucket keeps its last one until its name is deleted again.
     #[must_use]
     pub fn bucket_checksum(&self, id: BucketId, name: &str) -> Option<u32> {
         let row = self.cache.bucket_row(name)?;
@@ -397,6 +402,14 @@ impl Registry {
         } else {
             row.last_checksum.filter(|_| row.former.last() == Some(&id))
         }
+    }
+
+    /// Returns whether the last bucket with the name of `entry` gave the same access when it was deleted. Returns
+    /// `None` if it exists, or if that is unknown.
+    #[must_use]
+    pub fn was_deleted_as(&self, entry: &BucketEntry) -> Option<bool> {
+        let row = self.cache.bucket_row(entry.name.as_str()).filter(BucketRow::is_tombstone)?;
+        Some(row.last_checksum? == access_checksum(&row.owner, &entry.settings)?)
     }
 
     /// Returns whether this cluster may have had the bucket `id` under `name`.

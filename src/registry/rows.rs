@@ -78,7 +78,7 @@ pub struct BucketRow {
     /// Time of the last change that all sites share, if a later write changed only local parts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) entry_changed: Option<UnixMillis>,
-    /// The checksum of the last entry that was deleted under this name.
+    /// The checksum of the access that the last deleted bucket with this name gave.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) last_checksum: Option<u32>,
 }

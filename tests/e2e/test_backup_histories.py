@@ -11,7 +11,7 @@ from cluster import until
 from content import KIB
 from data_0e08512 import Facts
 from iam_accounts import Account, allow, policy
-from replicas import ENABLED, PATIENCE_SECONDS
+from replicas import ENABLED, PATIENCE_SECONDS, end_second
 from test_backup_archive import LARGE, PHOTOS, Archive, NewNode, archive, new_node, provider, store  # noqa: F401
 from test_backup_commands import Clusters
 from test_fixtures_cdb732a import backup  # noqa: F401 (a fixture)
@@ -142,3 +142,43 @@ def test_a_repeated_restore_names_the_access_that_its_bucket_keeps(archive: Arch
 
     assert attempt(node.s3(first).head_object, Bucket="again", Key="key-0") == {"Error": 403}
     assert node.s3(second).get_object(Bucket="again", Key="key-0")["Body"].read() == GOOD["key-0"]
+
+
+@pytest.mark.lengthy
+def test_a_restored_bucket_that_was_closed_and_deleted_returns_private(archive: Archive, new_node: NewNode) -> None:
+    old, new, public = archive.production, new_node(), allow("s3:GetObject", "arn:aws:s3:::photos/*")
+    old.s3().put_bucket_policy(**PHOTOS, Policy=policy({**public, "Principal": "*"}))
+    archive.run(old, "setup")
+    restore = ("restore", "photos", "--account", new.cluster.key[0], "--to", archive.proven_second(old))
+
+    def delete() -> None:
+        for name in GOOD:
+            new.s3().delete_object(**PHOTOS, Key=name)
+        new.s3().delete_bucket(**PHOTOS)
+
+    archive.run(new, *restore)
+    delete()
+    archive.run(new, *restore)
+    assert "GetObject" in new.s3().get_bucket_policy(**PHOTOS)["Policy"]
+    new.s3().delete_bucket_policy(**PHOTOS)
+    delete()
+
+    assert "Allow statements are removed" in archive.run(new, *restore, code=3)
+    assert attempt(new.s3().get_bucket_policy, **PHOTOS) == {"Error": 404}
+
+
+@pytest.mark.lengthy
+def test_one_bucket_reports_the_settings_that_were_saved_too_late(archive: Archive) -> None:
+    node = archive.production
+    archive.run(node, "setup")
+    archive.save(node)
+    archive.cut()
+    node.s3().put_bucket_tagging(**PHOTOS, Tagging={"TagSet": [{"Key": "state", "Value": "new"}]})
+    moment = end_second()
+    end_second()
+    archive.cut(False)
+    archive.save(node)
+
+    output = archive.run(node, "restore", "photos", "--as", "again", "--to", moment, code=3)
+
+    assert "the settings is known to be complete only until" in output

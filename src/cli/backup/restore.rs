@@ -318,7 +318,7 @@ impl Past {
         if let Some(snapshot) = &self.snapshot {
             let (time, parts) = (
                 Some(self.cut.time).filter(|_| args.to != LATEST),
-                (args.bucket.is_none(), !summary.buckets.is_empty()),
+                (!args.in_place, !summary.buckets.is_empty()),
             );
             summary.doubts = doubts(snapshot, time, &archived, parts);
         }

@@ -11,7 +11,9 @@ use quorate_registry::backup::{
 };
 use quorate_registry::identities::Secret;
 use quorate_registry::settings::SettingsChange;
-use quorate_registry::{BucketEntry, Entry, ExportKey, OwnerId, Registry, RemoteBucket, Target};
+use quorate_registry::{
+    BucketEntry, BucketName, Entry, ExportKey, OwnerId, Registry, RemoteBucket, Target,
+};
 
 use crate::archive::{ArchiveError, ArchiveKey, Commit, CommitName, Manifest, Provider};
 use crate::bucket_replication::Replicator;
@@ -82,22 +84,35 @@ fn refusal(reason: impl std::fmt::Display) -> ArchiveError {
     ArchiveError::Other(reason.to_string())
 }
 
-/// Closes the buckets in `entries` that this cluster has deleted since the `last` commit, and may have changed first.
+/// Returns the buckets in `entries` whose names this cluster last deleted with the access that they give.
+fn saved_deletions(registry: &Registry, entries: &[Entry]) -> Vec<BucketName> {
+    let name_of = |entry: &Entry| match entry {
+        Entry::Bucket(it) if registry.was_deleted_as(it)? => Some(it.name.clone()),
+        _ => None,
+    };
+    entries.iter().filter_map(name_of).collect()
+}
+
+/// Closes the buckets in `entries` that this cluster may have changed before it deleted them, unless the backup has
+/// that change. It has the `last` commit, and the last settings of the buckets in `known`.
 fn close_unsaved_deletions(
     registry: &Registry,
-    last: &Commit,
+    (last, known): (&Commit, &[BucketName]),
     entries: &mut [Entry],
 ) -> Vec<String> {
     let mut notes = Vec::new();
     for entry in entries {
-        let saved =
-            if let Entry::Bucket(it) = &*entry { last.bucket(it.name.as_str()) } else { None };
-        let Some(saved) = saved.filter(|it| registry.bucket_by_id(it.id).is_none()) else {
-            continue;
-        };
-        let known = registry.bucket_checksum(saved.id, &saved.name);
-        let is_unchanged = known.is_some() && known == saved.checksum;
-        if !is_unchanged && registry.may_have_had(saved.id, &saved.name) {
+        let Entry::Bucket(bucket) = &*entry else { continue };
+        let saved = last.bucket(bucket.name.as_str()).filter(|it| {
+            registry.bucket_by_id(it.id).is_none() && registry.may_have_had(it.id, &it.name)
+        });
+        let has_changed = saved.is_some_and(|it| {
+            registry.bucket_checksum(it.id, &it.name).is_none_or(|own| Some(own) != it.checksum)
+        });
+        // The deleted bucket may be from an earlier restore, whose ID the backup does not know.
+        if has_changed
+            || registry.was_deleted_as(bucket) == Some(false) && !known.contains(&bucket.name)
+        {
             notes.extend(close_unseen_buckets(std::slice::from_mut(entry), &[]));
         }
     }
@@ -265,7 +280,7 @@ impl RestoreBackupRequest {
         };
         let (mut wanted, mut doubt) =
             (Vec::from_iter(source.entries.extract_if(.., is_wanted)), None);
-        let mut last_commit = None;
+        let (mut last_commit, mut known) = (None, saved_deletions(registry, &wanted));
         // The last policies of deleted buckets come first, because they may read the tags of identities.
         let (deleted, mut gone) =
             (self.last_commits.iter().map(|it| (it.0, Some(it.1))), Vec::new());
@@ -274,6 +289,7 @@ impl RestoreBackupRequest {
             let mut entries = match self.open(replicator, commit).await {
                 Ok(it) => {
                     last_commit = Some(it.commit);
+                    known.extend(saved_deletions(registry, &it.entries));
                     Some(it.entries)
                 }
                 Err(error) if error.is_transient() => return Err(error),
@@ -301,8 +317,8 @@ impl RestoreBackupRequest {
             }
             withheld.narrowed.extend(close_unseen_buckets(&mut wanted, seen));
         }
-        let last_commit = last_commit.as_ref().unwrap_or(&source.commit);
-        withheld.narrowed.extend(close_unsaved_deletions(registry, last_commit, &mut wanted));
+        let saved = (last_commit.as_ref().unwrap_or(&source.commit), &known[..]);
+        withheld.narrowed.extend(close_unsaved_deletions(registry, saved, &mut wanted));
         withheld.narrowed.extend(registry.withhold_local_revocations(&mut wanted));
         withheld.narrowed.extend(registry.unimported_identities(&wanted));
         withheld.narrowed.dedup();
