@@ -79,7 +79,7 @@ impl CommitWait {
 pub(super) struct ObservedRow {
     pub(super) value: Option<Bytes>,
     family: Family,
-    pending: Option<u64>,
+    pub(super) pending: Option<u64>,
     failures: u64,
 }
 

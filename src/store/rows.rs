@@ -139,6 +139,13 @@ impl Rows {
         Ok(self.inner.committer.newest(family, key)?.value)
     }
 
+    /// Returns whether a row's newest value is `value`, durable and in memory, under the conditions of [`Rows::newest`].
+    #[must_use]
+    pub fn is_cached_as(&self, family: Family, key: &[u8], value: &Bytes) -> bool {
+        let cached = self.inner.committer.newest_cached(family, key);
+        matches!(cached, Ok(Some(row)) if row.pending.is_none() && row.value.as_ref() == Some(value))
+    }
+
     /// Returns the error that has stopped all commits until the node restarts, or `None` if commits
     /// are running.
     #[must_use]

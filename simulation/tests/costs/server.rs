@@ -9,6 +9,7 @@ use quorate_simulation::cluster::server::{BUCKET, ServerOptions, Servers};
 use quorate_simulation::entropy::Seed;
 use quorate_simulation::world::{World, WorldOptions, simulate};
 use quorate_simulation::{costs, io_counters, work_counters};
+use quorate_store::Family;
 
 /// Runs `test` on a server that has had a minute to settle.
 fn on_server<T>(disks: u8, test: impl AsyncFnOnce(&Servers) -> T) -> T {
@@ -78,6 +79,69 @@ fn every_conditional_write_to_three_replicas_uses_an_offer() {
 
             assert_eq!(offers(), Some(before + 1), "key {number}");
         }
+    });
+}
+
+/// Returns the syncs of `request`, as the minimum of several runs, which excludes background work.
+async fn syncs_of(servers: &Servers, request: impl Fn(u8) -> S3Request) -> u64 {
+    let mut least = u64::MAX;
+    for number in 0..9 {
+        let _before = io_counters::take();
+        servers.all[0].client().s3_ok(BUCKET, request(number)).await.unwrap();
+        sleep(servers, 50).await;
+        least = least.min(io_counters::take().syncs);
+    }
+    least
+}
+
+fn tagging(key: &str, number: u8) -> S3Request {
+    let tag = format!("<Tag><Key>a</Key><Value>{number}</Value></Tag>");
+    let body = format!("<Tagging><TagSet>{tag}</TagSet></Tagging>");
+    S3Request::new(Method::PUT, key).query("tagging", "").bytes(body.into_bytes())
+}
+
+#[test]
+fn bucket_change_writes_no_barrier() {
+    let syncs = on_server(4, async |servers| syncs_of(servers, |it| tagging("", it)).await);
+
+    // Each disk stores a promise, the acceptance and the decision. Before that, the gateway refreshes its own copy,
+    // which takes another promise.
+    assert!(syncs <= 4 * 3 + 4 + 1, "{syncs} syncs");
+}
+
+#[test]
+fn new_tags_do_not_rewrite_an_inline_body() {
+    on_server(4, async |servers| {
+        servers.all[0].client().s3_ok(BUCKET, put(1, 4 << 10)).await.unwrap();
+        sleep(servers, 50).await;
+        let _before = costs::take();
+
+        syncs_of(servers, |it| tagging("object-1", it)).await;
+
+        let by_family = costs::take().by_family;
+        let writes = |family| by_family.get(&family).map_or(0, |it| it.writes);
+        assert_eq!([Family::Objects, Family::Inline].map(writes), [9 * 4, 0]);
+    });
+}
+
+#[test]
+fn disks_rest_between_a_deletion_and_its_purge() {
+    on_server(4, async |servers| {
+        let client = servers.all[0].client();
+        client.s3_ok(BUCKET, put(1, 100)).await.unwrap();
+        client.s3_ok(BUCKET, S3Request::new(Method::DELETE, "object-1")).await.unwrap();
+        let (mut syncs, mut rows) = (Vec::new(), Vec::new());
+
+        for minutes in [20, 35, 25] {
+            let _before = (io_counters::take(), costs::take());
+            sleep(servers, minutes * 60_000).await;
+            syncs.push(io_counters::take().syncs);
+            rows.push(costs::take().of("row committer").rows_written);
+        }
+
+        // The tombstone is due after an hour. A purge of all partitions would write two rows on each replica.
+        assert!(syncs[1] == 0 && rows[2] > 0, "{syncs:?} syncs, {rows:?} rows");
+        assert!(rows.iter().all(|it| *it < 32 * 4 * 2), "{rows:?} rows");
     });
 }
 

@@ -150,6 +150,10 @@ impl Activity {
         self.with(partition, |state| state.is_purge_requested = true);
     }
 
+    pub(in crate::tables) fn is_purge_requested(&self, partition: Partition) -> bool {
+        self.with(partition, |state| state.is_purge_requested)
+    }
+
     /// Records that the purge watermark has risen.
     pub(in crate::tables) fn record_purge(&self, partition: Partition) {
         self.with(partition, |state| state.is_purge_requested = false);

@@ -575,7 +575,7 @@ impl Replica {
     ) -> Result<(), ReplicationError> {
         if let (Some(watcher), Some(record)) = (self.watchers.get(&row.table), changed) {
             watcher(&row.sort, &record);
-            self.rows.barrier().await?;
+            self.await_counted_changes().await?;
         }
         Ok(())
     }

@@ -1,8 +1,6 @@
 //! Maintenance of the state that repair derives from each row: its Merkle leaf, its entry in the
 //! [`journal`], and its entry in the [tombstone index](super::purge_index).
 
-use bytes::Bytes;
-
 use quorate_base::causality::HybridTime;
 use quorate_base::merkle::RowHash;
 use quorate_base::ring::Partition;
@@ -34,7 +32,8 @@ impl Replica {
         self.activity.observe_failures(self.rows.failures());
     }
 
-    /// Waits until scans see all changes that were counted so far. An idle node does not write.
+    /// Waits until scans see all changes that were admitted or counted so far. An update has its place in the
+    /// queue before either happens, so a node with an empty queue need not write.
     pub(in crate::tables) async fn await_counted_changes(&self) -> Result<(), StoreError> {
         if self.rows.waiting() == 0 { Ok(()) } else { self.rows.barrier().await }
     }
@@ -61,12 +60,14 @@ impl Replica {
         let before = before.map(RowFlags::of);
         let was_tombstone = before.is_some_and(|flags| flags.presence == Presence::Deleted);
         let index_key = || PurgeIndex::Tombstones.key(row.table, &row.stored(partition));
-        let tombstone = self.tombstone_entry(row.table, after);
-        if tombstone.is_some() != was_tombstone {
-            self.tombstones.add(partition, row.table, if was_tombstone { -1 } else { 1 }, now);
+        let tombstone = self.tombstone_stamp(row.table, after);
+        match (tombstone, was_tombstone) {
+            (Some(stamp), false) => self.tombstones.add(partition, row.table, stamp, now),
+            (None, true) => self.tombstones.remove(partition, row.table),
+            _ => {}
         }
         match tombstone {
-            Some(entry) => batch.put(Family::Local, index_key(), entry),
+            Some(stamp) => batch.put(Family::Local, index_key(), PurgeIndex::value(stamp)),
             None if was_tombstone => batch.delete(Family::Local, index_key()),
             None => {}
         }
@@ -83,11 +84,11 @@ impl Replica {
         batch.put(Family::Local, journal::key_of(row, hash, partition), entry.encode());
     }
 
-    /// Returns the entry in the tombstone index for a stored value, if the value is a tombstone.
-    fn tombstone_entry(&self, table: TableId, value: Option<&[u8]>) -> Option<Bytes> {
+    /// Returns the timestamp of a stored value, if the value is a tombstone.
+    fn tombstone_stamp(&self, table: TableId, value: Option<&[u8]>) -> Option<HybridTime> {
         let value = value.filter(|value| RowFlags::of(value).presence == Presence::Deleted)?;
         let version = self.schema(table).ok()?.version_of(record_in(value));
-        Some(PurgeIndex::value(version.map_or(HybridTime(0), |version| version.stamp.time)))
+        Some(version.map_or(HybridTime(0), |version| version.stamp.time))
     }
 
     /// Makes the tombstone index and the journal's list of missing data match a row. Returns
@@ -106,7 +107,7 @@ impl Replica {
         let corrected = self.rows.update(row.table.family(), key, |value| {
             let mut batch = Batch::new();
             let indexed = self.rows.newest(Family::Local, &index_key)?;
-            match self.tombstone_entry(row.table, value) {
+            match self.tombstone_stamp(row.table, value).map(PurgeIndex::value) {
                 entry if entry == indexed => {}
                 Some(entry) => batch.put(Family::Local, index_key, entry),
                 None => batch.delete(Family::Local, index_key),

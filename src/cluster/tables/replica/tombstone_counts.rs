@@ -23,6 +23,8 @@ pub(in crate::tables) struct TombstoneCount {
     correction: Option<i64>,
     /// The estimated time of the oldest tombstone.
     pub(in crate::tables) oldest: UnixMillis,
+    /// A lower bound of their timestamps.
+    earliest: HybridTime,
     /// The time at which a purge last erased a tombstone.
     pub(in crate::tables) erased_at: UnixMillis,
 }
@@ -61,14 +63,31 @@ impl TombstoneCounts {
         self.of(partition).iter().map(TombstoneCount::rows).fold(0, u64::saturating_add)
     }
 
-    /// Records that the number of tombstones is about to change by `rows`.
-    pub(super) fn add(&self, partition: Partition, table: TableId, rows: i64, now: UnixMillis) {
+    /// Returns whether a purge up to `fence` may find a tombstone in a partition.
+    pub(in crate::tables) fn has_due(&self, partition: Partition, fence: HybridTime) -> bool {
+        self.of(partition).iter().any(|it| it.rows() > 0 && it.earliest <= fence)
+    }
+
+    /// Records that a tombstone with the timestamp `stamp` is about to be written.
+    pub(super) fn add(
+        &self,
+        partition: Partition,
+        table: TableId,
+        stamp: HybridTime,
+        now: UnixMillis,
+    ) {
         self.update(partition, table, |count| {
             if count.rows() == 0 {
-                count.oldest = now;
+                (count.oldest, count.earliest) = (now, stamp);
             }
-            count.net_written += rows;
+            (count.net_written, count.earliest) =
+                (count.net_written + 1, count.earliest.min(stamp));
         });
+    }
+
+    /// Records that a tombstone is about to be removed or replaced.
+    pub(super) fn remove(&self, partition: Partition, table: TableId) {
+        self.update(partition, table, |count| count.net_written -= 1);
     }
 
     /// Records that a purge has made progress.
@@ -114,8 +133,34 @@ impl TombstoneCounts {
                 } else if count.rows() == 0 {
                     count.oldest = now;
                 }
-                count.correction = Some(correction);
+                if count.correction.replace(correction).unwrap_or(0) != correction {
+                    count.earliest = HybridTime::default();
+                }
             });
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{HybridTime, Partition, TableId, TombstoneCounts, UnixMillis};
+
+    #[test]
+    fn purge_is_due_from_the_first_timestamp_unless_a_tombstone_was_not_counted() {
+        let (counts, partition, table) =
+            (TombstoneCounts::default(), Partition(1), TableId::Objects);
+        let are_due = || [4, 5].map(|fence| counts.has_due(partition, HybridTime(fence)));
+        let correct = |rows| {
+            let (before, stored) = (counts.of(partition), [(table, rows)].into());
+            counts.correct(partition, &before, &stored, HybridTime(0).into(), UnixMillis(9));
+        };
+        for stamp in [7, 5] {
+            counts.add(partition, table, HybridTime(stamp), UnixMillis(9));
+        }
+
+        correct(2);
+        assert_eq!(are_due(), [false, true]);
+        correct(3);
+        assert_eq!(are_due(), [true, true]);
     }
 }

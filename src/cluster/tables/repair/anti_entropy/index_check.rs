@@ -107,7 +107,8 @@ impl Repair {
         Ok(count)
     }
 
-    async fn select(
+    /// Returns one page of the selected rows.
+    pub(super) async fn select(
         &self,
         (partition, table): (Partition, TableId),
         selection: Selection,

@@ -5,11 +5,13 @@
 //! partition is *settled*, and its fence stays where it is. Omitting a purge is always safe.
 //!
 //! # Failure handling
-//! - *A replica restarts and forgets a request.* It is unsettled until its next purge, and the
-//!   orphan scanner repeats the request in each pass.
+//! - *A replica restarts and forgets a request.* The orphan scanner repeats the request in each
+//!   pass.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+
+use bytes::Bytes;
 
 use crate::tables::replica::error::ReplicationError;
 use crate::tables::replica::purge_index::PurgeIndex;
@@ -19,10 +21,11 @@ use quorate_base::ring::Partition;
 use quorate_base::types::NodeId;
 use quorate_store::{Family, FamilyVersion};
 
+use super::index_check::Selection;
 use super::service::{PartitionScope, Repair};
 
 /// The time for which a partition counts as in use after a change. The orphan scanner may need that
-/// long to request a purge for the new extents.
+/// long to request a purge for the new extents. With a longer purge lag, no purge can pass them before that.
 const IN_USE_PERIOD: Duration = Duration::from_secs(600);
 
 /// The evidence that partitions are settled.
@@ -78,11 +81,34 @@ impl Repair {
     ) -> Result<bool, ReplicationError> {
         let (partition, replica) = (scope.partition, self.coordinator.replica());
         let (changes, now) = (replica.change_count(partition), self.context().clock.monotonic());
-        if self.purge_demand.lock().is_in_use(partition, changes, now) {
+        if self.settings.purge_lag < IN_USE_PERIOD
+            && self.purge_demand.lock().is_in_use(partition, changes, now)
+        {
             return Ok(false);
         }
         self.request_sweeps()?;
+        if !replica.activity.is_purge_requested(partition) {
+            Box::pin(self.look_for_deleted_buckets(partition)).await;
+        }
         Ok(!replica.activity.awaits_purge(partition) && !self.has_promises(scope).await?)
+    }
+
+    /// Makes a sweep that only reads, and requests a purge if it finds a row or fails. Every partition awaits a sweep
+    /// after a start, and a purge would cost two syncs on each of its replicas.
+    async fn look_for_deleted_buckets(&self, partition: Partition) {
+        let replica = self.coordinator.replica();
+        if !replica.activity.begin_sweep(partition) {
+            return;
+        }
+        for table in TableId::SHARDED.into_iter().filter(|table| table.is_index()) {
+            let page =
+                self.select((partition, table), Selection::DeletedBuckets, Bytes::new()).await;
+            if !page.is_ok_and(|it| it.rows.is_empty() && it.next.is_none()) {
+                replica.activity.request_sweep(partition);
+                replica.request_purge(partition);
+                return;
+            }
+        }
     }
 
     /// Returns whether the partition may have promises without a record.

@@ -156,8 +156,9 @@ impl Repair {
         stored
     }
 
-    /// Returns the fence for a purge if one is worthwhile now. That is the case if there are
-    /// tombstones, or if the watermark is old and a replica [waits for it](super::purge_demand).
+    /// Returns the fence for a purge if one is worthwhile now. That is the case if a tombstone
+    /// is old enough, or if a replica [waits for it](super::purge_demand) and the watermark is old or
+    /// has to rise for tombstones anyway.
     pub(super) async fn purge_fence_if_due(
         &self,
         partition: Partition,
@@ -180,9 +181,11 @@ impl Repair {
         }
         let old = fence.millis().saturating_sub(limits.purged.millis()) > lag;
         // Under writes, a summary is never cached, and reads all leaves.
-        let is_due = (old && !are_all_settled)
-            || self.coordinator.replica().tombstones.rows(partition) > 0
-            || !self.tree_summary(partition).await?.tables_with_tombstones.is_empty();
+        let counts = &self.coordinator.replica().tombstones;
+        let is_due = ((old || counts.rows(partition) > 0) && !are_all_settled)
+            || counts.has_due(partition, fence)
+            || (counts.rows(partition) == 0
+                && !self.tree_summary(partition).await?.tables_with_tombstones.is_empty());
         Ok(is_due.then_some(fence))
     }
 

@@ -323,6 +323,7 @@ impl Replica {
             locked.schema.merge(locked.held(), write.record)?.merged
         } else {
             let bytes = match (info.inline, &locked.held_info) {
+                (Some(_), _) if self.has_inline(locked, info) => InlineSource::Existing,
                 (Some(inline), _) => InlineSource::Incoming(inline),
                 (None, Some(RecordInfo { inline: None, .. })) => InlineSource::Existing,
                 (None, _) => InlineSource::Deleted,
@@ -333,6 +334,12 @@ impl Replica {
         let prepared = self.prepare_change(&write, locked.key, locked.row, incoming, merged)?;
         let held = || locked.held().map(Bytes::copy_from_slice);
         Ok((prepared.batch, prepared.changed.or_else(held)))
+    }
+
+    /// Returns whether the proposed body need not be written again, as after a change of tags or of the outbox.
+    fn has_inline(&self, locked: &LockedVote<'_>, info: &RecordInfo) -> bool {
+        locked.held_info.as_ref().is_some_and(|held| held.inline == info.inline)
+            && self.rows.is_cached_as(Family::Inline, locked.key, locked.vote_request.inline)
     }
 
     /// Rejects a request from a client's round that started before the bucket was changed. Accepts
