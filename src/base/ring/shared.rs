@@ -138,8 +138,16 @@ impl SharedInterval {
 
     /// Returns the routing key under which the shared range is stored.
     pub(crate) fn key(self) -> Bytes {
+        Bytes::copy_from_slice(&self.key_bytes())
+    }
+
+    /// Returns the bytes of [`Self::key`], which sort like the intervals.
+    fn key_bytes(self) -> [u8; KEY_PREFIX.len() + 7] {
         let fields = [self.home.0 as u16, self.start, self.end].map(u16::to_be_bytes);
-        [KEY_PREFIX, &[self.pool.0], fields.as_flattened()].concat().into()
+        let mut key = [self.pool.0; KEY_PREFIX.len() + 7];
+        key[..KEY_PREFIX.len()].copy_from_slice(KEY_PREFIX);
+        key[KEY_PREFIX.len() + 1..].copy_from_slice(fields.as_flattened());
+        key
     }
 }
 
@@ -175,11 +183,11 @@ impl Splits {
     /// Returns the shared range that covers the routing keys of `home` with these leading bits.
     pub(super) fn shared_at(&self, home: Partition, bits: u16) -> Option<&SplitShard> {
         let pool = SharedPool::of(&bits.to_be_bytes())?;
-        let (shared, last) =
-            (self.shared_in(pool), SharedInterval { pool, home, start: bits, end: u16::MAX });
-        let after = shared.partition_point(|shard| SharedInterval::of_shard(shard) <= Some(last));
-        let covers = |it: SharedInterval| it.home == home && bits < it.end;
-        shared[..after].last().filter(|shard| SharedInterval::of_shard(shard).is_some_and(covers))
+        let last = SharedInterval { pool, home, start: bits, end: u16::MAX }.key_bytes();
+        let after = self.shards.partition_point(|shard| shard.routing[..] <= last[..]);
+        let covers = |it: SharedInterval| (it.pool, it.home) == (pool, home) && bits < it.end;
+        let shard = self.shards[..after].last();
+        shard.filter(|shard| SharedInterval::of_shard(shard).is_some_and(covers))
     }
 }
 
@@ -190,8 +198,8 @@ impl Layout {
     pub fn ranges_of_shard(&self, routing: &[u8]) -> Option<&SplitShard> {
         let splits = self.splits();
         splits.shard(routing).or_else(|| {
-            // Most clusters have no shared range, and need not hash the key.
-            splits.shared().first()?;
+            // Most clusters have no shared range, which would sort near the end, and need not hash the key.
+            splits.shards.last().filter(|it| it.routing[..] > *KEY_PREFIX)?;
             splits.shared_at(self.home_of(routing), leading_bits(routing))
         })
     }
