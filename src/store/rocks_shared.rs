@@ -6,7 +6,7 @@
 //!    stalls only its own store.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use rocksdb::{Cache, Env};
@@ -31,8 +31,9 @@ struct SharedCache {
     cache: Cache,
     capacity: usize,
     stores: AtomicU64,
-    /// The number of bodies that have missed the cache while it was full.
+    /// The number of bodies that have missed the cache.
     body_misses: AtomicU64,
+    is_full: AtomicBool,
 }
 
 impl SharedRocks {
@@ -41,7 +42,8 @@ impl SharedRocks {
     pub fn new(block_cache: ByteCount) -> Self {
         let capacity = block_cache.as_usize();
         let cache = Cache::new_lru_cache(capacity);
-        Self(Arc::new(SharedCache { cache, capacity, stores: 0.into(), body_misses: 0.into() }))
+        let (stores, body_misses, is_full) = <_>::default();
+        Self(Arc::new(SharedCache { cache, capacity, stores, body_misses, is_full }))
     }
 
     /// Registers a store, and starts the background threads for it.
@@ -78,9 +80,15 @@ impl StoreShare {
 
     /// Returns whether the next read of an inline body may add blocks to the cache.
     pub(super) fn admits_body(&self) -> bool {
-        let SharedCache { cache, capacity, body_misses, .. } = &*self.0;
-        cache.get_usage() < capacity - capacity / FREE_DIVISOR
-            || body_misses.fetch_add(1, Ordering::Relaxed).is_multiple_of(MISSES_PER_ADMISSION)
+        let SharedCache { cache, capacity, body_misses, is_full, .. } = &*self.0;
+        let is_due =
+            body_misses.fetch_add(1, Ordering::Relaxed).is_multiple_of(MISSES_PER_ADMISSION);
+        // Reading the usage locks every shard of the cache, which all disks and cores share.
+        if is_due {
+            is_full
+                .store(cache.get_usage() >= capacity - capacity / FREE_DIVISOR, Ordering::Relaxed);
+        }
+        is_due || !is_full.load(Ordering::Relaxed)
     }
 }
 
