@@ -7,10 +7,10 @@ use quorate_cluster::membership::Feature;
 use quorate_cluster::tables::{Level, TableId};
 use quorate_macros::boxed;
 
-use super::changes::RegistryRequest;
 use super::entries::EntryKey;
 use super::error::RegistryError;
 use super::lock_rule::LockRule;
+use super::messages::RegistryRequest;
 use super::rate_limits::check_rate_limits;
 use super::records::{BucketName, BucketRecord, OwnerId, Versioning};
 use super::replicated_tables::Propagation;

@@ -13,9 +13,9 @@ use quorate_cluster::tables::{
 };
 use quorate_macros::boxed;
 
-use super::changes::RegistryRequest;
 use super::error::RegistryError;
 use super::lock_rule::{LockRule, ObjectLocking};
+use super::messages::RegistryRequest;
 use super::records::{
     BucketName, BucketRecord, MAX_REPLICATION_FACTOR, OwnerId, Versioning, check_level,
 };

@@ -9,31 +9,24 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
 use quorate_base::codec::{decode_message, encode_message};
 use quorate_base::consensus::Backoff;
-use quorate_base::env::timeout_at;
-use quorate_base::env::{deadline_in, log};
-use quorate_base::ring::LayoutVersion;
-use quorate_base::types::{BucketId, NodeId};
-use quorate_cluster::tables::{
-    Coordinator, Level, Outcome, StoredValues, TableId, max_registry_staleness,
-};
+use quorate_base::env::{deadline_in, log, timeout_at};
+use quorate_base::types::NodeId;
+use quorate_cluster::tables::{Coordinator, Outcome, TableId, max_registry_staleness};
 use quorate_macros::boxed;
 use quorate_network::net::{HandlerError, Message, PeerError, ServiceId, call_large};
 
-use super::buckets::CreateBucket;
 use super::error::RegistryError;
-use super::exchange::{FullTable, KnownRows, TableRows};
-use super::lock_rule::LockRule;
-use super::named_keys::{KeyName, id_of};
-use super::records::{BucketName, MAX_REPLICATION_FACTOR, Versioning};
-use super::secret_rotation::SecretState;
+use super::exchange::FullTable;
+use super::messages::{RegistryReply, RegistryRequest};
+use super::records::MAX_REPLICATION_FACTOR;
+use super::rows::BucketState;
 use super::service::Registry;
-use super::settings::{Quota, RateLimitsChange, SettingsChange};
 
 /// RPC service for registry requests. The object catalog uses the same service for its requests.
 pub const REGISTRY_SERVICE: ServiceId = ServiceId(5);
@@ -44,197 +37,6 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time within which a restarted peer resets a connection to its previous process.
 const RESET_DELAY_MAX: Duration = Duration::from_secs(1);
-
-/// Registry request from one node to another.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) enum RegistryRequest {
-    CreateBucket(CreateBucket),
-    // Each change carries the bucket ID, so that it is never applied to a new bucket with the same
-    // name.
-    SetBucket {
-        name: BucketName,
-        id: BucketId,
-        level: Level,
-    },
-    SetVersioning {
-        name: BucketName,
-        id: BucketId,
-        versioning: Versioning,
-    },
-    SetLock {
-        name: BucketName,
-        id: BucketId,
-        rule: LockRule,
-    },
-    ChangeSettings {
-        name: BucketName,
-        id: BucketId,
-        change: SettingsChange,
-    },
-    DeleteBucket {
-        name: BucketName,
-        id: BucketId,
-    },
-    CreateCredential {
-        name: String,
-        given: Option<(String, String)>,
-    },
-    DeleteCredential {
-        access_key_id: String,
-    },
-    SetQuota {
-        access_key_id: String,
-        quota: Quota,
-    },
-    ChangeRateLimits {
-        access_key_id: String,
-        change: RateLimitsChange,
-    },
-    /// Replaces the secret of an existing credential.
-    SetSecret {
-        access_key_id: String,
-        secret: String,
-    },
-    /// Ensures that a root credential with this ID and secret exists.
-    KeepRoot {
-        access_key_id: String,
-        secret: String,
-    },
-    /// Reports the fingerprints of the node's cluster secrets, and the rows that depend on them.
-    SecretState,
-    /// Erases the earlier versions of credentials and keys from the node's files.
-    EraseOldSecrets,
-    Digest {
-        table: TableId,
-    },
-    /// Returns the rows after this sort key, up to the size limit of one message.
-    Rows {
-        table: TableId,
-        after: Bytes,
-        /// The rows that the caller has, which are omitted.
-        #[serde(default)]
-        known: KnownRows,
-    },
-    /// Returns the row with this sort key.
-    Row {
-        table: TableId,
-        sort: String,
-    },
-    /// Returns the version of the node's layout.
-    LayoutVersion,
-    /// Returns the node's values in a bucket, if it knows the bucket at `epoch` or later.
-    StoredValues {
-        id: BucketId,
-        epoch: u64,
-    },
-    /// Returns the time since the last request of each of these members.
-    Silence {
-        members: Vec<NodeId>,
-    },
-}
-
-impl RegistryRequest {
-    /// Returns whether a client's write waits for this change, and a second attempt is harmless.
-    fn is_repeatable(&self) -> bool {
-        match self {
-            Self::CreateCredential { given: Some((id, _)), .. } => {
-                *id == id_of(&KeyName::default_key(), 1)
-            }
-            _ => false,
-        }
-    }
-
-    /// Returns whether the request concerns only the receiver's own state.
-    const fn is_query(&self) -> bool {
-        matches!(
-            self,
-            Self::SecretState
-                | Self::EraseOldSecrets
-                | Self::Digest { .. }
-                | Self::Rows { .. }
-                | Self::Row { .. }
-                | Self::LayoutVersion
-                | Self::StoredValues { .. }
-                | Self::Silence { .. }
-        )
-    }
-
-    /// Returns whether a duplicate of this request fails instead of taking effect again.
-    fn applies_at_most_once(&self) -> bool {
-        matches!(self, Self::CreateBucket(_) | Self::DeleteBucket { .. })
-    }
-
-    /// Returns the table and sort key of the only row that this request changes, if it names one.
-    fn named_row(&self) -> Option<(TableId, String)> {
-        match self {
-            Self::CreateBucket(CreateBucket { name, .. })
-            | Self::SetBucket { name, .. }
-            | Self::SetVersioning { name, .. }
-            | Self::SetLock { name, .. }
-            | Self::ChangeSettings { name, .. }
-            | Self::DeleteBucket { name, .. } => Some((TableId::Buckets, name.to_string())),
-            Self::CreateCredential { given: Some((access_key_id, _)), .. }
-            | Self::DeleteCredential { access_key_id }
-            | Self::SetQuota { access_key_id, .. }
-            | Self::ChangeRateLimits { access_key_id, .. }
-            | Self::SetSecret { access_key_id, .. } => {
-                Some((TableId::Credentials, access_key_id.clone()))
-            }
-            _ => None,
-        }
-    }
-
-    /// Returns the row that this request has changed, or `None` if it may have changed several.
-    fn changed_row(&self, reply: &RegistryReply) -> Option<(TableId, String)> {
-        match reply {
-            RegistryReply::Credential { access_key_id } => {
-                Some((TableId::Credentials, access_key_id.clone()))
-            }
-            _ => self.named_row(),
-        }
-    }
-}
-
-/// Response to a [`RegistryRequest`].
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) enum RegistryReply {
-    Done,
-    /// Access key ID of a new credential. The caller reads the secret from its own replica.
-    Credential {
-        access_key_id: String,
-    },
-    Digest {
-        #[serde(with = "serde_bytes")]
-        digest: Vec<u8>,
-    },
-    Rows {
-        rows: TableRows,
-    },
-    SecretState {
-        state: SecretState,
-    },
-    LayoutVersion {
-        version: LayoutVersion,
-    },
-    StoredValues {
-        values: Option<StoredValues>,
-    },
-    Silence {
-        times: Vec<Duration>,
-    },
-    Failed {
-        error: RegistryError,
-    },
-}
-
-impl RegistryReply {
-    fn into_result(self) -> Result<Self, RegistryError> {
-        match self {
-            Self::Failed { error } => Err(error),
-            reply => Ok(reply),
-        }
-    }
-}
 
 /// Sends a registry or catalog request to `peer` and returns its response.
 pub async fn call_peer<A: DeserializeOwned>(
@@ -287,17 +89,43 @@ impl Registry {
         }
     }
 
-    /// Returns whether this node can store a change and reach a majority. If so, it also has the
-    /// current row, which may have changed while a link was broken.
-    async fn prepare_change(&self, request: &RegistryRequest) -> bool {
+    /// Applies a change on this node, unless it cannot store the change or reach a majority. The local row may be
+    /// stale, so only a result that a Paxos round has confirmed counts.
+    async fn apply_as_gateway(&self, request: &RegistryRequest) -> Option<RegistryReply> {
         // The root credential's change scans all credentials, and every starting node requests it.
         if matches!(request, RegistryRequest::KeepRoot { .. })
             || !self.is_writable()
             || self.coordinator.has_failed(self.coordinator.context().node)
             || self.cannot_store_change().await
         {
-            return false;
+            return None;
         }
+        let row = || self.cache.bucket_row(request.swapped_bucket()?.as_str());
+        let mut refused = None;
+        if row().is_some_and(|it| it.state == BucketState::Active) {
+            match self.apply_detached(request.clone()).await {
+                RegistryReply::Failed { error }
+                    if !matches!(
+                        error,
+                        RegistryError::Unavailable { .. } | RegistryError::Internal { .. }
+                    ) =>
+                {
+                    refused = Some((error, row()));
+                }
+                reply => return Some(reply),
+            }
+        }
+        if !self.refresh_named_row(request).await {
+            return None;
+        }
+        Some(match refused.filter(|it| it.1 == row()) {
+            Some((error, _)) => RegistryReply::Failed { error },
+            None => self.apply_detached(request.clone()).await,
+        })
+    }
+
+    /// Returns whether this node now has the current row of `request`.
+    async fn refresh_named_row(&self, request: &RegistryRequest) -> bool {
         match request.named_row() {
             Some((TableId::Buckets, name)) => match self.cache.bucket_row(&name) {
                 Some(row) => self.refresh_row(&row).await.is_ok(),
@@ -317,8 +145,8 @@ impl Registry {
         let change_coordinator = self.change_coordinator()?;
         let is_local = change_coordinator == self.coordinator.context().node;
         let mut own_failure = None;
-        if !is_local && self.prepare_change(&request).await {
-            match self.apply_detached(request.clone()).await {
+        if !is_local && let Some(reply) = self.apply_as_gateway(&request).await {
+            match reply {
                 failure @ RegistryReply::Failed {
                     error: RegistryError::Unavailable { outcome: Outcome::None, .. },
                 } => own_failure = Some(failure),
@@ -566,44 +394,5 @@ impl Registry {
         encode_message(&reply)
             .map(Message::from)
             .map_err(|error| HandlerError::Failed(error.to_string()))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::sync::Arc;
-
-    use serde::Serialize;
-
-    use super::{BucketName, CreateBucket, Level, RegistryRequest};
-    use crate::settings::BucketSettings;
-    use crate::{ObjectLocking, OwnerId};
-    use quorate_base::codec::encode_message;
-
-    /// The request format of the previous release.
-    #[derive(Serialize)]
-    enum LegacyRequest {
-        CreateBucket {
-            name: BucketName,
-            owner: OwnerId,
-            level: Option<Level>,
-            n: Option<u8>,
-            locking: ObjectLocking,
-            settings: Arc<BucketSettings>,
-        },
-    }
-
-    #[test]
-    fn create_bucket_request_keeps_its_wire_format() {
-        let (name, owner): (BucketName, _) = ("photos".parse().unwrap(), OwnerId("ada".into()));
-        let (level, locking) = (Level::Strong, ObjectLocking::On);
-        let settings = Arc::<BucketSettings>::default();
-
-        let params = CreateBucket::new(name.clone(), owner.clone(), level);
-        let request = RegistryRequest::CreateBucket(CreateBucket { locking, ..params });
-
-        let (level, n) = (Some(level), None);
-        let legacy = LegacyRequest::CreateBucket { name, owner, level, n, locking, settings };
-        assert_eq!(encode_message(&request).unwrap(), encode_message(&legacy).unwrap());
     }
 }

@@ -6,11 +6,11 @@ use quorate_base::env::{Entropy, UnixMillis};
 use quorate_cluster::tables::{TableId, Version};
 use quorate_macros::boxed;
 
-use super::changes::{RegistryReply, RegistryRequest};
 use super::documents::is_document_row;
 use super::entries::EntryKey;
 use super::error::RegistryError;
 use super::identities::account_of_row;
+use super::messages::{RegistryReply, RegistryRequest};
 use super::named_keys::is_named_key_id;
 use super::records::{Credential, OwnerId};
 use super::replicated_tables::{FullyReplicated, Propagation};

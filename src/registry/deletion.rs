@@ -25,8 +25,8 @@ use quorate_cluster::tables::{Level, Outcome, ReplicationError, TableId};
 use quorate_macros::boxed;
 
 use super::buckets::CHANGE_POLL_INTERVAL;
-use super::changes::RegistryRequest;
 use super::error::RegistryError;
+use super::messages::RegistryRequest;
 use super::records::{BucketName, BucketRecord};
 use super::replicated_tables::{FullyReplicated, Propagation};
 use super::rows::{BucketRow, BucketState};

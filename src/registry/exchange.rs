@@ -34,10 +34,11 @@ use quorate_cluster::tables::{
 use quorate_macros::boxed;
 use quorate_store::FamilyVersion;
 
-use super::changes::{RegistryReply, RegistryRequest, call_peer};
+use super::changes::call_peer;
 use super::error::RegistryError;
 use super::exchange_slots::{Slot, TableVersions};
 use super::lease::Moment;
+use super::messages::{RegistryReply, RegistryRequest};
 use super::replicated_tables::{
     TABLES, has_layout_row, paxos_read, registry_row_write, tables_between,
 };

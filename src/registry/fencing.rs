@@ -28,8 +28,9 @@ use quorate_base::types::{NodeId, SortedMap};
 use quorate_cluster::tables::ReplicaSet;
 
 use super::buckets::CHANGE_POLL_INTERVAL;
-use super::changes::{RegistryReply, RegistryRequest, call_peer};
+use super::changes::call_peer;
 use super::error::RegistryError;
+use super::messages::{RegistryReply, RegistryRequest};
 use super::rows::BucketRow;
 use super::service::Registry;
 use super::shards::partitions_of_bucket;

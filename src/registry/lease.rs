@@ -31,9 +31,10 @@ use quorate_cluster::membership::{Feature, Liveness};
 use quorate_cluster::tables::{Outcome, RowKey};
 use quorate_macros::boxed;
 
-use super::changes::{RegistryReply, RegistryRequest, call_peer};
+use super::changes::call_peer;
 use super::error::RegistryError;
 use super::exchange::established_voters;
+use super::messages::{RegistryReply, RegistryRequest};
 use super::replicated_tables::ALL_MEMBERS;
 use super::service::Registry;
 

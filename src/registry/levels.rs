@@ -26,8 +26,8 @@ use quorate_base::env::{NextStep, Step, Worker, log};
 use quorate_base::types::BucketId;
 use quorate_cluster::tables::{Level, TableId};
 
-use super::changes::RegistryRequest;
 use super::error::RegistryError;
+use super::messages::RegistryRequest;
 use super::records::{BucketName, BucketRecord, check_level};
 use super::replicated_tables::Propagation;
 use super::rows::{BucketRow, BucketState, SLOPPY_PERIOD_OPEN};

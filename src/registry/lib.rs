@@ -39,6 +39,7 @@ mod lease;
 mod levels;
 mod lock_rule;
 mod losses;
+mod messages;
 mod named_keys;
 mod rate_limits;
 mod records;

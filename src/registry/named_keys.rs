@@ -20,8 +20,8 @@ use quorate_base::types::{NodeId, SortSmall};
 use quorate_cluster::membership::Feature;
 use quorate_macros::boxed;
 
-use super::changes::RegistryRequest;
 use super::error::RegistryError;
+use super::messages::RegistryRequest;
 use super::records::Credential;
 use super::rows::CredentialRow;
 use super::secret_box::SecretBox;

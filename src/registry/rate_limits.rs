@@ -4,9 +4,9 @@
 use quorate_cluster::tables::TableId;
 use quorate_macros::boxed;
 
-use super::changes::RegistryRequest;
 use super::entries::EntryKey;
 use super::error::RegistryError;
+use super::messages::RegistryRequest;
 use super::named_keys::is_named_key_id;
 use super::records::OwnerId;
 use super::replicated_tables::Propagation;

@@ -12,10 +12,10 @@
 use quorate_cluster::tables::TableId;
 use quorate_macros::boxed;
 
-use super::changes::RegistryRequest;
 use super::credentials::check_credential;
 use super::error::RegistryError;
 use super::identities::is_account_row;
+use super::messages::RegistryRequest;
 use super::named_keys::is_named_key_id;
 use super::records::OwnerId;
 use super::replicated_tables::Propagation;

@@ -22,8 +22,9 @@ use quorate_cluster::tables::{ReplicationError, TableId};
 use quorate_macros::boxed;
 use quorate_store::{Batch, Durability, Family};
 
-use super::changes::{RegistryReply, RegistryRequest, call_peer};
+use super::changes::call_peer;
 use super::error::RegistryError;
+use super::messages::{RegistryReply, RegistryRequest};
 use super::replicated_tables::Propagation;
 use super::rows::CredentialRow;
 use super::secret_box::{SecretDecryptionError, SecretRole};

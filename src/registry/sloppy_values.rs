@@ -25,8 +25,9 @@ use quorate_cluster::tables::{Outcome, ReplicaSet, StoredValues, TableId};
 use quorate_macros::boxed;
 
 use super::buckets::CHANGE_POLL_INTERVAL;
-use super::changes::{RegistryReply, RegistryRequest, call_peer};
+use super::changes::call_peer;
 use super::error::RegistryError;
+use super::messages::{RegistryReply, RegistryRequest};
 use super::records::{BucketName, BucketRecord};
 use super::replicated_tables::Propagation;
 use super::rows::BucketRow;

@@ -4,10 +4,10 @@
 use bytes::Bytes;
 
 use super::buckets::CreateBucket;
-use super::changes::{RegistryReply, RegistryRequest};
 use super::error::RegistryError;
 use super::exchange::TableRows;
 use super::lock_rule::{LockRule, ObjectLocking};
+use super::messages::{RegistryReply, RegistryRequest};
 use super::records::{BucketName, OwnerId, Versioning};
 use super::rows::{BucketRow, CredentialRow};
 use super::secret_box::SecretBox;

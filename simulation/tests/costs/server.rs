@@ -101,12 +101,11 @@ fn tagging(key: &str, number: u8) -> S3Request {
 }
 
 #[test]
-fn bucket_change_writes_no_barrier() {
+fn bucket_change_takes_one_round_and_no_barrier() {
     let syncs = on_server(4, async |servers| syncs_of(servers, |it| tagging("", it)).await);
 
-    // Each disk stores a promise, the acceptance and the decision. Before that, the gateway refreshes its own copy,
-    // which takes another promise.
-    assert!(syncs <= 4 * 3 + 4 + 1, "{syncs} syncs");
+    // Each disk stores a promise, the acceptance and the decision. The gateway first probes its disk.
+    assert!(syncs <= 4 * 3 + 1, "{syncs} syncs");
 }
 
 #[test]
