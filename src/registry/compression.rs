@@ -7,6 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use quorate_macros::boxed;
 
+use super::documents::document_in;
+use super::entries::Entry;
 use super::error::RegistryError;
 use super::records::BucketName;
 use super::service::Registry;
@@ -24,7 +26,15 @@ pub enum CompressionMode {
     All,
 }
 
-fn document_name(bucket: &BucketName) -> String {
+impl CompressionMode {
+    /// Returns the mode that `entries` set for `bucket`, if any.
+    #[must_use]
+    pub fn in_entries(entries: &[Entry], bucket: &str) -> Option<Self> {
+        document_in(entries, &document_name(bucket))
+    }
+}
+
+fn document_name(bucket: &str) -> String {
     format!("compression/{bucket}")
 }
 
@@ -32,7 +42,7 @@ impl Registry {
     /// Returns the compression mode of a bucket. An unreadable setting turns compression off.
     #[must_use]
     pub fn compression_of(&self, bucket: &BucketName) -> CompressionMode {
-        let stored = self.document::<CompressionMode>(&document_name(bucket));
+        let stored = self.document::<CompressionMode>(&document_name(bucket.as_str()));
         stored.ok().flatten().map(|mode| *mode).unwrap_or_default()
     }
 
@@ -47,7 +57,7 @@ impl Registry {
         mode: CompressionMode,
     ) -> Result<(), RegistryError> {
         let (name, wanted) =
-            (document_name(bucket), (mode != CompressionMode::Off).then_some(mode));
+            (document_name(bucket.as_str()), (mode != CompressionMode::Off).then_some(mode));
         if wanted.is_none() {
             // The deletion of a document that this replica has missed would do nothing.
             Box::pin(self.refresh_document(&name)).await?;

@@ -29,7 +29,7 @@ use serde::{Deserialize, Serialize};
 use quorate_cluster::tables::{Outcome, TableId};
 use quorate_macros::boxed;
 
-use super::entries::EntryKey;
+use super::entries::{Entry, EntryKey};
 use super::error::RegistryError;
 use super::replicated_tables::{FullyReplicated, Propagation};
 use super::rows::CredentialRow;
@@ -90,6 +90,16 @@ pub(super) fn is_document_row(id: &str) -> bool {
 /// Returns whether a row of the credentials table stores the history of setup files.
 pub(super) fn is_setup_row(id: &str) -> bool {
     id.strip_prefix(ROW_PREFIX).is_some_and(|it| it.starts_with(Registry::SETUP_DOCUMENT_PREFIX))
+}
+
+/// Returns the document `name` of another cluster, unless `entries` lacks a readable one.
+pub(super) fn document_in<T: DeserializeOwned>(entries: &[Entry], name: &str) -> Option<T> {
+    entries.iter().find_map(|entry| match entry {
+        Entry::Credential(it) if it.id.strip_prefix(ROW_PREFIX) == Some(name) => {
+            decode(name, Some(&it.secret)).ok()
+        }
+        _ => None,
+    })
 }
 
 /// Decodes the plaintext of a row. An error never quotes the text, which may contain secrets.

@@ -182,3 +182,35 @@ def test_one_bucket_reports_the_settings_that_were_saved_too_late(archive: Archi
     output = archive.run(node, "restore", "photos", "--as", "again", "--to", moment, code=3)
 
     assert "the settings is known to be complete only until" in output
+
+
+@pytest.mark.lengthy
+def test_a_restore_in_place_names_lifted_locks_and_returns_them_by_force(archive: Archive) -> None:
+    node, s3, bucket = archive.production, archive.production.s3(), {"Bucket": "locked"}
+    s3.create_bucket(**bucket, ObjectLockEnabledForBucket=True)
+    s3.put_object(**bucket, Key="held", ObjectLockLegalHoldStatus="ON")
+    s3.put_object(**bucket, Key="retained", ObjectLockMode="GOVERNANCE", ObjectLockRetainUntilDate="2090-01-01")
+    s3.put_object(**bucket, Key="tightened")
+    archive.run(node, "setup")
+    restore = ("restore", "locked", "--in-place", "--to", archive.proven_second(node))
+    s3.put_object_legal_hold(**bucket, Key="held", LegalHold={"Status": "OFF"})
+    s3.put_object_retention(**bucket, Key="retained", Retention={}, BypassGovernanceRetention=True)
+    s3.put_object_legal_hold(**bucket, Key="tightened", LegalHold={"Status": "ON"})
+
+    output = archive.run(node, *restore, code=3)
+    assert [f'"{it}" differs in its lock' in output for it in ("held", "retained", "tightened")] == [True, True, False]
+    archive.run(node, *restore, "--force")
+
+    assert s3.head_object(**bucket, Key="held")["ObjectLockLegalHoldStatus"] == "ON"
+    assert s3.head_object(**bucket, Key="retained")["ObjectLockMode"] == "GOVERNANCE"
+
+
+@pytest.mark.lengthy
+def test_a_bucket_keeps_its_compression_under_a_new_name(archive: Archive) -> None:
+    node = archive.production
+    node.cli("bucket", "set", "photos", "--compression", "all")
+    archive.run(node, "setup")
+
+    archive.run(node, "restore", "photos", "--as", "again", "--to", archive.proven_second(node))
+
+    assert node.cli_json("bucket", "info", "again")["compression"] == "all"

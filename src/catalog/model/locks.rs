@@ -115,6 +115,13 @@ impl ObjectLock {
         }
         Ok(Self { retention, ..self })
     }
+
+    /// Returns whether `later` gives all the protection that this lock gives at `now`.
+    #[must_use]
+    pub fn is_kept_by(&self, later: &Self, now: UnixMillis) -> bool {
+        (self.hold != Some(LegalHold::On) || later.hold == self.hold)
+            && self.retained(later.retention, Bypass::Nothing, now).is_ok()
+    }
 }
 
 /// Returns whether a retention is active at `now` and is not bypassed.

@@ -429,7 +429,12 @@ pub(super) async fn run(
             cut: past.cut,
             has_settings: args.bucket.is_none() || past.snapshot.is_some(),
         },
-        Summary { to: to.clone(), dry_run: args.dry_run, ..<_>::default() },
+        Summary {
+            to: to.clone(),
+            dry_run: args.dry_run,
+            in_place: args.in_place,
+            ..<_>::default()
+        },
     );
     let archived = past.plan(&restore, &mut summary).await?;
     let is_open = |job: &Job| job.state.step != Step::Finished;

@@ -17,6 +17,7 @@ use super::copy_restore::Job;
 pub(super) struct Summary {
     pub(super) to: String,
     pub(super) dry_run: bool,
+    pub(super) in_place: bool,
     /// The time of the restored settings; `None` if only a bucket is restored.
     pub(super) settings_from: Option<String>,
     pub(super) buckets: Vec<Job>,
@@ -110,6 +111,14 @@ pub(super) fn render_jobs(summary: &Summary, verb: &str) -> String {
 pub(super) fn render(summary: &Summary) -> String {
     let (to, verb) = (&summary.to, if summary.dry_run { "Would restore" } else { "Restored" });
     let mut text = render_jobs(summary, verb);
+    text += match summary.in_place {
+        true => {
+            "In place, only current objects and entries return, with new dates and version IDs.\n"
+        }
+        false => {
+            "Unfinished uploads are not restored, and clients must read key-value contexts again.\n"
+        }
+    };
     let copies = summary.buckets.iter().map(|it| (&it.bucket, &it.state.expiry));
     for (bucket, expiry) in copies.chain(summary.archived.iter().map(|it| (&it.bucket, &it.expiry)))
     {

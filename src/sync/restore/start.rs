@@ -12,7 +12,8 @@ use quorate_registry::backup::{
 use quorate_registry::identities::Secret;
 use quorate_registry::settings::SettingsChange;
 use quorate_registry::{
-    BucketEntry, BucketName, Entry, ExportKey, OwnerId, Registry, RemoteBucket, Target,
+    BucketEntry, BucketName, CompressionMode, Entry, ExportKey, OwnerId, Registry, RemoteBucket,
+    Target,
 };
 
 use crate::archive::{ArchiveError, ArchiveKey, Commit, CommitName, Manifest, Provider};
@@ -128,6 +129,8 @@ pub struct PreparedRestore {
     /// The reason that later revocations are unknown.
     pub doubt: Option<String>,
     jobs: Vec<Job>,
+    /// The compression of the new buckets, which their entries lack, by name and owner.
+    compression: Vec<(BucketName, OwnerId, CompressionMode)>,
 }
 
 /// An opened commit with its settings.
@@ -363,11 +366,12 @@ impl RestoreBackupRequest {
         let doubt = doubt.or_else(|| {
             self.kept_access(registry, &source, owner.as_ref()).filter(|_| has_withheld)
         });
-        let mut prepared = PreparedRestore { entries, withheld, doubt, jobs: Vec::new() };
+        let (jobs, compression) = <_>::default();
+        let mut prepared = PreparedRestore { entries, withheld, doubt, jobs, compression };
         for bucket in self.copies.iter().filter(|it| registry.bucket(&it.into).is_none()) {
             let mut entry = self.settings_of(registry, &source, bucket)?;
             entry.owner = owner.clone().unwrap_or(entry.owner);
-            prepared.entries.push(Entry::Bucket(Box::new(entry)));
+            prepared.add_bucket(entry, &source, bucket);
         }
         for bucket in &self.buckets {
             let missing =
@@ -412,9 +416,10 @@ impl RestoreBackupRequest {
                 },
             };
             let job = self.continued(registry, job)?;
-            let entry = Entry::Bucket(Box::new(entry));
-            prepared.entries.retain(|it| it.key() != entry.key());
-            prepared.entries.extend(job.id.is_none().then_some(entry));
+            prepared.entries.retain(|it| !matches!(it, Entry::Bucket(it) if it.name == entry.name));
+            if job.id.is_none() {
+                prepared.add_bucket(entry, &source, bucket);
+            }
             prepared.jobs.push(job);
         }
         Ok(prepared)
@@ -422,6 +427,12 @@ impl RestoreBackupRequest {
 }
 
 impl PreparedRestore {
+    fn add_bucket(&mut self, entry: BucketEntry, source: &Source, bucket: &RestoredBucket) {
+        let mode = CompressionMode::in_entries(&source.entries, &bucket.from);
+        self.compression.extend(mode.map(|it| (entry.name.clone(), entry.owner.clone(), it)));
+        self.entries.push(Entry::Bucket(Box::new(entry)));
+    }
+
     async fn store(registry: &Registry, job: &Job) -> Result<(), ArchiveError> {
         Ok(Job::change(registry, &job.status.bucket, &|stored| *stored = Some(job.clone())).await?)
     }
@@ -444,6 +455,11 @@ impl PreparedRestore {
     /// Returns an error if the metadata voters have no quorum, or if another account has taken a name.
     #[boxed]
     pub async fn begin(self, registry: &Registry) -> Result<(), ArchiveError> {
+        for (name, owner, mode) in &self.compression {
+            if registry.bucket(name.as_str()).is_some_and(|it| it.owner == *owner) {
+                registry.set_compression(name, *mode).await?;
+            }
+        }
         let (mut taken, target) =
             (None, self.jobs.iter().find_map(|it| Some(it.access.as_ref()?.0.clone())));
         // The command may have replaced the key with which other jobs read the same archive.

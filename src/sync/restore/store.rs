@@ -240,6 +240,9 @@ impl Destination<'_> {
         };
         let is_encrypted_anyway = theirs.encryption == SourceEncryption::Plain
             && ours.encryption == SourceEncryption::Cluster;
+        // In place, a later write may have added to the lock, and nothing can take that away.
+        let now = self.catalog.coordinator().context().clock.wall();
+        let keeps_lock = theirs.lock.is_kept_by(&ours.lock, now);
         let attributes = [
             (
                 (ours.size, &ours.etag, &ours.parts) == (theirs.size, &theirs.etag, &theirs.parts),
@@ -247,7 +250,7 @@ impl Destination<'_> {
             ),
             ((&ours.headers, &ours.checksums) == (&theirs.headers, &theirs.checksums), "metadata"),
             (ours.settings == theirs.settings, "owner, ACL or tags"),
-            (ours.lock == theirs.lock || !is_exact, "lock"),
+            (ours.lock == theirs.lock || !is_exact && keeps_lock, "lock"),
             (ours.encryption == theirs.encryption || is_encrypted_anyway, "encryption"),
             (ours.class == theirs.class, "storage class"),
         ];
