@@ -113,6 +113,7 @@ impl CreateBucket {
             has_sloppy_values: Some(false),
             entry_changed: None,
             last_checksum: None,
+            imported: None,
             plain_since: None,
             versioned_since: None,
             former: Vec::new(),
@@ -190,9 +191,7 @@ impl Registry {
                 });
             }
             Some(existing) => {
-                row.epoch = existing.epoch.saturating_add(1);
-                row.former = existing.predecessors_including_self();
-                row.last_checksum = existing.entry_checksum();
+                row.follow(existing);
                 // Data of the deleted bucket with this name may remain. Its erasure codes determine
                 // how many nodes hold that data, so the new row keeps them.
                 let codes = existing.settings.codes.clone();

@@ -404,15 +404,28 @@ impl Registry {
         }
     }
 
-    /// Returns whether the last bucket with the name of `entry` gave the same access when it was deleted. Returns
-    /// `None` if it exists, or if that is unknown.
+    /// Returns whether the last deleted bucket with the name of `entry` gave the same access.
     #[must_use]
-    pub fn was_deleted_as(&self, entry: &BucketEntry) -> Option<bool> {
-        let row = self.cache.bucket_row(entry.name.as_str()).filter(BucketRow::is_tombstone)?;
-        Some(row.last_checksum? == access_checksum(&row.owner, &entry.settings)?)
+    pub fn was_deleted_as(&self, entry: &BucketEntry) -> bool {
+        self.cache.bucket_row(entry.name.as_str()).is_some_and(|row| {
+            let sums = [&row.owner, &entry.owner].map(|it| access_checksum(it, &entry.settings));
+            row.last_checksum.is_some() && sums.contains(&row.last_checksum)
+        })
     }
 
-    /// Returns whether this cluster may have had the bucket `id` under `name`.
+    /// Returns whether an imported bucket with the name of `entry` may have been changed before it was deleted, and
+    /// no later one of its owner exists.
+    #[must_use]
+    pub fn has_deleted_changed_import(&self, entry: &BucketEntry) -> bool {
+        self.cache.bucket_row(entry.name.as_str()).is_some_and(|row| {
+            row.imported.is_some_and(|(id, given)| {
+                let is_gone = row.is_tombstone() || row.id != id && row.owner != entry.owner;
+                is_gone && row.last_checksum != Some(given)
+            })
+        })
+    }
+
+    /// Returns whether this cluster may have had    /// Returns whether this cluster may have had the bucket `id` under `name`.
     #[must_use]
     pub fn may_have_had(&self, id: BucketId, name: &str) -> bool {
         self.cache.bucket_row(name).is_some_and(|row| row.may_follow(id))

@@ -127,13 +127,14 @@ impl Registry {
             if !existing.is_tombstone() {
                 return Err(RegistryError::Superseded);
             }
-            row.epoch = existing.epoch.saturating_add(1);
-            row.former = existing.predecessors_including_self();
-            row.last_checksum = existing.entry_checksum();
+            row.follow(existing);
             // The settings of a tombstone are the erasure codes of the data that may remain.
             row.settings = Arc::clone(&existing.settings);
         }
-        let row = self.with_entry(&row, wanted)?;
+        let mut row = self.with_entry(&row, wanted)?;
+        // A change of an earlier import must also count for the imports after this one.
+        let changed = row.imported.map(|it| it.1).filter(|it| Some(*it) != row.last_checksum);
+        row.imported = changed.or(row.entry_checksum()).map(|it| (row.id, it));
         self.replace(existing.as_ref(), &row, Propagation::Quorum).await.map(drop)
     }
 

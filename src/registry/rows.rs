@@ -81,6 +81,9 @@ pub struct BucketRow {
     /// The checksum of the access that the last deleted bucket with this name gave.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) last_checksum: Option<u32>,
+    /// The last bucket with this name that was imported, and the checksum of the access that it was given.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) imported: Option<(BucketId, u32)>,
 }
 
 impl Format for BucketRow {
@@ -180,6 +183,13 @@ impl BucketRow {
     pub(super) fn predecessors_including_self(&self) -> Vec<BucketId> {
         let surplus = (self.former.len() + 1).saturating_sub(MAX_PREDECESSORS);
         self.former.iter().copied().chain([self.id]).skip(surplus).collect()
+    }
+
+    /// Makes this new bucket the successor of the `deleted` one.
+    pub(super) fn follow(&mut self, deleted: &Self) {
+        self.epoch = deleted.epoch.saturating_add(1);
+        self.former = deleted.predecessors_including_self();
+        (self.last_checksum, self.imported) = (deleted.entry_checksum(), deleted.imported);
     }
 
     /// Returns whether this row is that of `id`, or may have replaced it.
@@ -334,6 +344,7 @@ mod tests {
             has_sloppy_values: None,
             entry_changed: None,
             last_checksum: None,
+            imported: None,
             plain_since: None,
             versioned_since: None,
             former: Vec::new(),

@@ -39,6 +39,12 @@ class Clusters(Pair):
         assert status(self.production)["erasable"] is None
         return settled_second(self.production, ["photos"])
 
+    def restore_copy(self, node: Node, *arguments: str) -> None:
+        """Restores from the copies, and expects no warning besides that of every copy."""
+        lines = self.run(node, "restore", *arguments, FROM_COPY, code=3).splitlines()
+        remarks = [it for it in lines if it.startswith(("Warning", "Withheld")) and "restored earlier" not in it]
+        assert remarks and all("is from a copy" in it for it in remarks), lines
+
     def attack(self) -> None:
         node, s3 = self.production, self.production.s3()
         for key in [*GOOD, "note"]:
@@ -85,7 +91,10 @@ def test_a_bucket_is_restored_beside_the_damaged_one(clusters: Clusters, source:
     assert "starts at" in clusters.run(node, "restore", "photos", "--as", "again", "--to", "1d", code=1)
     assert "Would restore" in clusters.run(node, "restore", "photos", "--as", "again", "--to", before, "--dry-run")
     assert len(node.s3().list_buckets()["Buckets"]) == 1
-    clusters.run(node, "restore", "photos", "--as", "again", "--to", before, *source)
+    if source:
+        clusters.restore_copy(node, "photos", "--as", "again", "--to", before)
+    else:
+        clusters.run(node, "restore", "photos", "--as", "again", "--to", before)
 
     restored = entries(node, key, "again")
     assert contents(node.s3(), "again") == GOOD and restored == good
@@ -143,13 +152,13 @@ def test_an_exact_copy_returns_to_its_owner_and_stays_closed_while_it_is_restore
     owner.s3.delete_bucket(Bucket="own")
     s3.create_bucket(Bucket="own")
 
-    restore = ("restore", "own", "--as", "again", "--to", before, FROM_COPY)
-    with clusters.start(node, *restore) as process:
+    restore = ("own", "--as", "again", "--to", before)
+    with clusters.start(node, "restore", *restore, FROM_COPY) as process:
         assert any("verifying the copy" in line for line in process.stdout or ())
         process.kill()
     with refused("AccessDenied"):
         user.get_object(Bucket="again", Key="secret")
-    clusters.run(node, *restore)
+    clusters.restore_copy(node, *restore)
 
     assert [key for key, _ in versions(user, "again")] == ["secret"]
     for client in (user, owner.s3, s3):
@@ -172,7 +181,7 @@ def test_an_exact_copy_without_an_owner_is_restored(clusters: Clusters, new_clus
     before, new = clusters.proven_second(node), new_cluster(1).nodes[0]
     count = len(json.loads(new.cli("key", "list", "-o", "json").stdout))
 
-    clusters.run(new, "restore", "--to", before, FROM_COPY)
+    clusters.restore_copy(new, "--to", before)
 
     assert contents(new.s3(key), "common") == {"shared": b"shared"} and contents(new.s3(key), "photos") == GOOD
     assert entries(new, key, "common") == entries(node, key, "common")
@@ -230,7 +239,7 @@ def test_an_interrupted_restore_of_a_cluster_is_resumed(clusters: Clusters, new_
     assert new.s3(key).list_buckets()["Buckets"][0]["CreationDate"] > created and state(new, "photos")["rules"] == 0
     assert "another time" in clusters.run(new, "restore", "--to", end_second(), FROM_COPY, code=1)
     clusters.run(new, "setup", "photos")
-    clusters.run(new, "restore", "photos", "--as", "again", "--to", settled_second(new, ["photos"]), FROM_COPY)
+    clusters.restore_copy(new, "photos", "--as", "again", "--to", settled_second(new, ["photos"]))
     assert contents(new.s3(key), "again") == GOOD and entries(new, key, "again") == good
 
 

@@ -1,5 +1,6 @@
 """Restores that follow earlier restores, successors, transfers and revocations, and what they report."""
 
+import json
 import threading
 
 import data_cdb732a as stored
@@ -156,15 +157,19 @@ def test_a_restored_bucket_that_was_closed_and_deleted_returns_private(archive: 
             new.s3().delete_object(**PHOTOS, Key=name)
         new.s3().delete_bucket(**PHOTOS)
 
+    new.s3().create_bucket(**PHOTOS)
+    delete()
     archive.run(new, *restore)
     delete()
     archive.run(new, *restore)
     assert "GetObject" in new.s3().get_bucket_policy(**PHOTOS)["Policy"]
     new.s3().delete_bucket_policy(**PHOTOS)
-    delete()
+    assert "Withheld" in archive.run(new, *restore, "--as", "beside", code=3)
 
-    assert "Allow statements are removed" in archive.run(new, *restore, code=3)
-    assert attempt(new.s3().get_bucket_policy, **PHOTOS) == {"Error": 404}
+    for _ in range(2):
+        delete()
+        assert "Allow statements are removed" in archive.run(new, *restore, code=3)
+        assert attempt(new.s3().get_bucket_policy, **PHOTOS) == {"Error": 404}
 
 
 @pytest.mark.lengthy
@@ -213,4 +218,19 @@ def test_a_bucket_keeps_its_compression_under_a_new_name(archive: Archive) -> No
 
     archive.run(node, "restore", "photos", "--as", "again", "--to", archive.proven_second(node))
 
-    assert node.cli_json("bucket", "info", "again")["compression"] == "all"
+    assert json.loads(node.cli("bucket", "info", "again", "-o", "json").stdout)["compression"] == "all"
+
+
+@pytest.mark.lengthy
+def test_a_restore_in_place_spares_the_null_version_below_a_marker(archive: Archive) -> None:
+    node, s3, key = archive.production, archive.production.s3(), {**PHOTOS, "Key": "key-0"}
+    archive.run(node, "setup")
+    before = archive.proven_second(node)
+    s3.put_object(**key, Body=b"later")
+    s3.put_bucket_versioning(**PHOTOS, VersioningConfiguration=ENABLED)
+    s3.delete_object(**key)
+    s3.put_bucket_versioning(**PHOTOS, VersioningConfiguration={"Status": "Suspended"})
+
+    assert '"key-0" is missing' in archive.run(node, "restore", "photos", "--in-place", "--to", before, code=3)
+
+    assert s3.get_object(**key, VersionId="null")["Body"].read() == b"later"

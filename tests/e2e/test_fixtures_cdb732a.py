@@ -210,6 +210,7 @@ def test_an_exact_copy_and_an_archive_are_restored(backup: tuple[Clusters, Facts
     for bucket in stored.BACKED_UP:
         assert_same(stored.current_objects(node, key, bucket), facts["current"][bucket])
     assert_same(stored.history(node, key), facts["history"])
+    assert "is not compared again" in clusters.run(node, "restore", "--to", facts["good"], code=3)
 
 
 def test_a_backup_continues_with_its_pending_changes(backup: tuple[Clusters, Facts]) -> None:

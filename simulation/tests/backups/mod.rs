@@ -11,7 +11,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{Either, select};
+use futures_util::future::select;
 
 use quorate_cli::{Environment, run_backup_command};
 use quorate_node::config::Config;
@@ -67,6 +67,21 @@ impl Run<'_> {
         let (clock, network) = (Arc::clone(&self.deployment.clock), Some(site.client(0).network()));
         let result = run_backup_command(&arguments, Environment { clock, network }).await;
         result.map_err(|error| anyhow::anyhow!("{words}, {:?}: {error:#}", self.seed))
+    }
+
+    /// Restores into the fresh cluster. Only a restore from copies warns, and only of what every copy lacks.
+    async fn restore(&self, words: &str, source: Source) {
+        let result = self.command(self.fresh, words).await;
+        if source == Source::Archive {
+            result.unwrap();
+        } else if let Err(error) = result {
+            let text = error.to_string();
+            let is_expected =
+                |it: &str| it.contains("is from a copy") || it.contains("restored earlier");
+            let mut remarks =
+                text.lines().filter(|it| it.contains("Warning") || it.contains("Withheld"));
+            assert!(text.contains("the result is Warn") && remarks.all(is_expected), "{text}");
+        }
     }
 
     /// Returns the state of the buckets of `site`, and a second in which the backup had that state.
@@ -152,12 +167,10 @@ impl Run<'_> {
         for attempt in 0..2 {
             let pause = Duration::from_millis(self.seed.of("kill").with(attempt).between(0, 6_000));
             let (command, kill) =
-                (self.command(self.fresh, &restore), self.deployment.time.sleep(pause));
-            if let Either::Left((result, _)) = select(Box::pin(command), Box::pin(kill)).await {
-                result.unwrap();
-            }
+                (self.restore(&restore, source), self.deployment.time.sleep(pause));
+            drop(select(Box::pin(command), Box::pin(kill)).await);
         }
-        self.command(self.fresh, &restore).await.unwrap();
+        self.restore(&restore, source).await;
         for (index, bucket) in BUCKETS.iter().enumerate() {
             self.assert_restored(bucket.name, index, &model, source).await;
         }
@@ -171,7 +184,7 @@ impl Run<'_> {
         for (index, bucket) in BUCKETS.iter().enumerate() {
             let name = format!("{}-again", bucket.name);
             let restore = format!("{verb} {} --as {name} --to @{time}", bucket.name);
-            self.command(self.fresh, &restore).await.unwrap();
+            self.restore(&restore, source).await;
             self.assert_restored(&name, index, &model, source).await;
         }
     }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use quorate_base::causality::HybridTime;
 use quorate_base::types::Key;
 use quorate_macros::boxed;
-use quorate_registry::BucketRecord;
+use quorate_registry::{BucketRecord, Versioning};
 
 use crate::error::CatalogError;
 use crate::object_record::RecordUpdate;
@@ -59,10 +59,16 @@ impl Catalog {
             let row = version_row(bucket, key, version.name);
             self.update_version_row(bucket, &row, started_at, update).await
         } else {
+            let is_suspended = bucket.versioning == Versioning::Suspended;
             let update = Arc::new(move |current: Option<&ObjectRow>, _: &Bytes| {
                 let is_taken = current.is_some_and(|row| match place {
                     RestoredPlace::Former(_) => VersionState::of(row).is_some(),
-                    RestoredPlace::New { overwrites } => !overwrites && row.object.is_some(),
+                    RestoredPlace::New { overwrites } => {
+                        // Without versioning, a write replaces the `null` version, even below a marker.
+                        let hides_null = VersionState::of(row)
+                            .is_some_and(|it| it.null().is_some_and(|null| null != it.name));
+                        !overwrites && (row.object.is_some() || is_suspended && hides_null)
+                    }
                 });
                 if is_taken { Err(CatalogError::ConditionFailed) } else { Ok(new.clone()) }
             });

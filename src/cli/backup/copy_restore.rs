@@ -42,6 +42,24 @@ pub(super) struct Restore<'a> {
     pub(super) has_settings: bool,
 }
 
+/// Returns the reasons why the finished `jobs` may differ from their sources. Only an archive can prove that they
+/// do not, but version 0.4.0, which wrote no `snapshot`, had nothing else.
+pub(super) fn copy_doubts(jobs: &[Job], snapshot: Option<&Snapshot>) -> Vec<String> {
+    let mut doubts = Vec::new();
+    for Job { bucket, state, .. } in jobs {
+        if state.expiry.as_ref().is_some_and(|it| it.current + it.noncurrent > 0) {
+            doubts.push(format!("bucket {bucket} may have versions that had expired by then"));
+        }
+        doubts.extend(snapshot.map(|_| {
+            format!(
+                "bucket {bucket} is from a copy, which lacks owners, ACLs, expiries and possibly the last \
+                 seconds, and whose tags and locks were not compared"
+            )
+        }));
+    }
+    doubts
+}
+
 impl Restore<'_> {
     fn contents<'c>(&'c self, bucket: &'c ManifestBucket, state: &Restoration) -> Contents<'c> {
         Contents {
@@ -192,27 +210,6 @@ impl Restore<'_> {
         };
         let incomplete = jobs.iter().filter(|it| !it.source.is_complete || has_lagged(&it.source));
         Ok(incomplete.map(|it| it.state.from.clone()).collect())
-    }
-
-    /// Returns the reasons why the finished `jobs` may differ from their sources. No copy learns of an expiry or
-    /// an ACL. Version 0.4.0, which wrote no `snapshot`, had ACLs on in every bucket.
-    #[boxed]
-    pub(super) async fn doubts(
-        &self,
-        jobs: &[Job],
-        snapshot: Option<&Snapshot>,
-    ) -> anyhow::Result<Vec<String>> {
-        let (buckets, mut doubts) = (self.pair.local.buckets().await?, Vec::new());
-        for Job { bucket, state, .. } in jobs {
-            if state.expiry.as_ref().is_some_and(|it| it.current + it.noncurrent > 0) {
-                doubts.push(format!("bucket {bucket} may have versions that had expired by then"));
-            }
-            if snapshot.is_some() && buckets.iter().any(|it| it.name == *bucket && it.object_acls) {
-                doubts
-                    .push(format!("the objects of bucket {bucket} have lost any owners and ACLs"));
-            }
-        }
-        Ok(doubts)
     }
 
     #[boxed]

@@ -22,7 +22,7 @@ use crate::{OutputFormat, export};
 
 use super::archive::{PATIENCE, PENDING, ensure_unrivalled, prompt_cut, save};
 use super::archive_restore::{doubts, follow};
-use super::copy_restore::{Job, Restore};
+use super::copy_restore::{Job, Restore, copy_doubts};
 use super::inventory::Step;
 use super::restore_summary::{Summary, render, render_jobs};
 use super::{Pair, PairArgs, show};
@@ -444,6 +444,12 @@ pub(super) async fn run(
         !args.resume_lifecycle || (has_preview && !summary.buckets.iter().any(is_open)),
         "--resume-lifecycle needs a finished restore that has shown what its paused rules would remove"
     );
+    if !args.resume_lifecycle && !summary.buckets.iter().any(is_open) {
+        let unchecked = |it: &Job| {
+            format!("bucket {} was restored earlier, and is not compared again", it.bucket)
+        };
+        summary.doubts.extend(summary.buckets.iter().map(unchecked));
+    }
     past.start(&restore, &archived, &mut summary, Stage::Check).await?;
     if !args.dry_run {
         let resume = format!("repeat the command with --to '{to}'");
@@ -466,7 +472,7 @@ pub(super) async fn run(
             summary.failed.extend(result.err().map(|it| with_causes(it.as_ref())));
         }
         summary.buckets.retain(|it| !is_open(it));
-        summary.doubts.extend(restore.doubts(&summary.buckets, past.snapshot.as_ref()).await?);
+        summary.doubts.extend(copy_doubts(&summary.buckets, past.snapshot.as_ref()));
         if !archived.is_empty() {
             summary.archived = follow(pair, &archived).await?;
             let is_empty = summary.archived.iter().all(|it| it.compared == 0);

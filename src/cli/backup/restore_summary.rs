@@ -61,7 +61,7 @@ pub(super) fn render_jobs(summary: &Summary, verb: &str) -> String {
         let (versions, bytes) = (counted(survey.versions, "version"), ByteCount(survey.bytes));
         let _ = writeln!(
             text,
-            "{verb} {} at {to} as bucket {bucket}, from a copy without owners and ACLs: {versions}, {bytes}.",
+            "{verb} {} at {to} as bucket {bucket}, from a copy without owners, ACLs and expiries: {versions}, {bytes}.",
             state.from
         );
     }

@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 
 use quorate_base::env::Entropy;
+use quorate_cluster::tables::Record as _;
 
 use crate::entries::{BucketEntry, Entry, EntryKey};
 use crate::identities::{
@@ -138,15 +139,17 @@ impl<'a> LaterBuckets<'a> {
         Self(buckets)
     }
 
-    /// Returns the later form of a bucket. A restore changes its date, so one that has had the same owner counts too.
+    /// Returns the later form of a bucket.
     fn find(&self, bucket: &BucketEntry) -> Option<&'a BucketEntry> {
-        let mut namesakes = self.0.get(bucket.name.as_str())?.iter().copied();
-        namesakes.find(|it| {
-            it.created == bucket.created
-                || it.owner == bucket.owner
-                || it.settings.former_owners.contains_key(&bucket.owner)
-        })
+        self.0.get(bucket.name.as_str())?.iter().copied().find(|it| continues(it, bucket))
     }
+}
+
+/// Returns whether `later` is a form of its namesake. A restore changes the date, so a common owner counts too.
+fn continues(later: &BucketEntry, bucket: &BucketEntry) -> bool {
+    later.created == bucket.created
+        || later.owner == bucket.owner
+        || later.settings.former_owners.contains_key(&bucket.owner)
 }
 
 /// Takes all shared access from the buckets in `entries` that `later` lacks, and describes each of them. Also
@@ -274,8 +277,17 @@ fn withhold_beside(
 impl Registry {
     /// Takes the access from the buckets in `entries` that they no longer give in this cluster.
     pub fn withhold_local_revocations(&self, entries: &mut [Entry]) -> Vec<String> {
-        let keys = entries.iter().map(Entry::key).filter(|it| matches!(it, EntryKey::Bucket(_)));
-        let local = Vec::from_iter(keys.filter_map(|key| self.entry(&key).entry));
+        let local_form = |entry: &Entry| {
+            let Entry::Bucket(saved) = entry else { return None };
+            let row = self.cache.bucket_row(saved.name.as_str()).filter(|it| !it.is_tombstone())?;
+            let mut own = row.to_entry();
+            // An earlier restore may have given the bucket to another account.
+            if row.imported.is_some_and(|it| it.0 == row.id) && !continues(&own, saved) {
+                own.owner.clone_from(&saved.owner);
+            }
+            Some(Entry::Bucket(Box::new(own)))
+        };
+        let local = Vec::from_iter(entries.iter().filter_map(local_form));
         withhold_bucket_access(entries, &local)
     }
 

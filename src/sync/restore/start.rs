@@ -16,7 +16,9 @@ use quorate_registry::{
     Target,
 };
 
-use crate::archive::{ArchiveError, ArchiveKey, Commit, CommitName, Manifest, Provider};
+use crate::archive::{
+    ArchiveError, ArchiveKey, ArchivedBucket, Commit, CommitName, Manifest, Provider,
+};
 use crate::bucket_replication::Replicator;
 use crate::target_clients::s3_client;
 
@@ -88,7 +90,7 @@ fn refusal(reason: impl std::fmt::Display) -> ArchiveError {
 /// Returns the buckets in `entries` whose names this cluster last deleted with the access that they give.
 fn saved_deletions(registry: &Registry, entries: &[Entry]) -> Vec<BucketName> {
     let name_of = |entry: &Entry| match entry {
-        Entry::Bucket(it) if registry.was_deleted_as(it)? => Some(it.name.clone()),
+        Entry::Bucket(it) if registry.was_deleted_as(it) => Some(it.name.clone()),
         _ => None,
     };
     entries.iter().filter_map(name_of).collect()
@@ -112,7 +114,7 @@ fn close_unsaved_deletions(
         });
         // The deleted bucket may be from an earlier restore, whose ID the backup does not know.
         if has_changed
-            || registry.was_deleted_as(bucket) == Some(false) && !known.contains(&bucket.name)
+            || registry.has_deleted_changed_import(bucket) && !known.contains(&bucket.name)
         {
             notes.extend(close_unseen_buckets(std::slice::from_mut(entry), &[]));
         }
@@ -347,6 +349,23 @@ impl RestoreBackupRequest {
         Some(format!("bucket {} exists already, and keeps the access that it gives", bucket.into))
     }
 
+    /// Refuses to delete the objects that `commit` may merely lack.
+    fn check_overwrite(
+        &self,
+        commit: &Commit,
+        bucket: &ArchivedBucket,
+    ) -> Result<(), ArchiveError> {
+        let is_partial = bucket.saved_until.0 == 0
+            || bucket.saved_until < commit.collected
+            || bucket.problem.is_some();
+        if self.mode == RestoreMode::Overwrite && is_partial {
+            return Err(refusal(
+                "that backup is incomplete, so --force would delete what it lacks",
+            ));
+        }
+        Ok(())
+    }
+
     /// Reads the archive as the jobs will, and checks the request. `owner` is the account that it names.
     ///
     /// # Errors
@@ -377,12 +396,7 @@ impl RestoreBackupRequest {
             let missing =
                 || refusal(format!("the backup has no bucket '{}' from that time", bucket.from));
             let archived = source.commit.bucket(&bucket.from).ok_or_else(missing)?;
-            let is_partial = archived.saved_until.0 == 0 || archived.problem.is_some();
-            if self.mode == RestoreMode::Overwrite && is_partial {
-                return Err(refusal(
-                    "that backup is incomplete, so --force would delete what it lacks",
-                ));
-            }
+            self.check_overwrite(&source.commit, archived)?;
             let mut entry = self.settings_of(registry, &source, bucket)?;
             entry.owner = owner.clone().unwrap_or(entry.owner);
             forget_copy(&mut entry, &bucket.from);
