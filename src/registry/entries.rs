@@ -420,12 +420,12 @@ impl Registry {
         self.cache.bucket_row(entry.name.as_str()).is_some_and(|row| {
             row.imported.is_some_and(|(id, given)| {
                 let is_gone = row.is_tombstone() || row.id != id && row.owner != entry.owner;
-                is_gone && row.last_checksum != Some(given)
+                is_gone && (given.is_none() || row.last_checksum != given)
             })
         })
     }
 
-    /// Returns whether this cluster may have had    /// Returns whether this cluster may have had the bucket `id` under `name`.
+    /// Returns whether this cluster may have had the bucket `id` under `name`.
     #[must_use]
     pub fn may_have_had(&self, id: BucketId, name: &str) -> bool {
         self.cache.bucket_row(name).is_some_and(|row| row.may_follow(id))

@@ -132,9 +132,9 @@ impl Registry {
             row.settings = Arc::clone(&existing.settings);
         }
         let mut row = self.with_entry(&row, wanted)?;
-        // A change of an earlier import must also count for the imports after this one.
-        let changed = row.imported.map(|it| it.1).filter(|it| Some(*it) != row.last_checksum);
-        row.imported = changed.or(row.entry_checksum()).map(|it| (row.id, it));
+        let is_unchanged =
+            row.imported.is_none_or(|it| it.1.is_some() && it.1 == row.last_checksum);
+        row.imported = Some((row.id, row.entry_checksum().filter(|_| is_unchanged)));
         self.replace(existing.as_ref(), &row, Propagation::Quorum).await.map(drop)
     }
 

@@ -81,9 +81,10 @@ pub struct BucketRow {
     /// The checksum of the access that the last deleted bucket with this name gave.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) last_checksum: Option<u32>,
-    /// The last bucket with this name that was imported, and the checksum of the access that it was given.
+    /// The last bucket with this name that was imported, and the checksum of the access that it was given. That is
+    /// `None` if an earlier one was changed, because the change must count for all later imports.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) imported: Option<(BucketId, u32)>,
+    pub(super) imported: Option<(BucketId, Option<u32>)>,
 }
 
 impl Format for BucketRow {

@@ -119,8 +119,13 @@ impl ObjectLock {
     /// Returns whether `later` gives all the protection that this lock gives at `now`.
     #[must_use]
     pub fn is_kept_by(&self, later: &Self, now: UnixMillis) -> bool {
+        let is_kept = |own: Retention| {
+            later.retention.is_some_and(|it| {
+                it.until >= own.until && [own.mode, RetentionMode::Compliance].contains(&it.mode)
+            })
+        };
         (self.hold != Some(LegalHold::On) || later.hold == self.hold)
-            && self.retained(later.retention, Bypass::Nothing, now).is_ok()
+            && self.retention.filter(|it| now < it.until).is_none_or(is_kept)
     }
 }
 

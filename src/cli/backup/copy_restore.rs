@@ -42,7 +42,7 @@ pub(super) struct Restore<'a> {
     pub(super) has_settings: bool,
 }
 
-/// Returns the reasons why the finished `jobs` may differ from their sources. Only an archive can prove that they
+/// Returns the reasons why `jobs` may differ from their sources. Only an archive can prove that they
 /// do not, but version 0.4.0, which wrote no `snapshot`, had nothing else.
 pub(super) fn copy_doubts(jobs: &[Job], snapshot: Option<&Snapshot>) -> Vec<String> {
     let mut doubts = Vec::new();

@@ -472,7 +472,6 @@ pub(super) async fn run(
             summary.failed.extend(result.err().map(|it| with_causes(it.as_ref())));
         }
         summary.buckets.retain(|it| !is_open(it));
-        summary.doubts.extend(copy_doubts(&summary.buckets, past.snapshot.as_ref()));
         if !archived.is_empty() {
             summary.archived = follow(pair, &archived).await?;
             let is_empty = summary.archived.iter().all(|it| it.compared == 0);
@@ -482,5 +481,6 @@ pub(super) async fn run(
                 .extend(unmatched.map(|it| format!("no key started with {it:?} at that time")));
         }
     }
+    summary.doubts.extend(copy_doubts(&summary.buckets, past.snapshot.as_ref()));
     Ok(Report::formatted(output, &summary, render)?.exit(summary.exit()))
 }

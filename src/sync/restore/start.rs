@@ -360,7 +360,7 @@ impl RestoreBackupRequest {
             || bucket.problem.is_some();
         if self.mode == RestoreMode::Overwrite && is_partial {
             return Err(refusal(
-                "that backup is incomplete, so --force would delete what it lacks",
+                "that backup is incomplete, so --force would delete what it lacks; choose another --to, or omit --force",
             ));
         }
         Ok(())
