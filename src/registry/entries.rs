@@ -400,28 +400,28 @@ impl Registry {
         if row.id == id {
             row.entry_checksum()
         } else {
-            row.last_checksum.filter(|_| row.former.last() == Some(&id))
+            row.last_checksum.filter(|_| !row.is_tombstone() && row.former.last() == Some(&id))
         }
     }
 
-    /// Returns whether the last deleted bucket with the name of `entry` gave the same access.
+    /// Returns whether the only changed import with the name of `entry` gave the same access when it was deleted.
     #[must_use]
     pub fn was_deleted_as(&self, entry: &BucketEntry) -> bool {
         self.cache.bucket_row(entry.name.as_str()).is_some_and(|row| {
-            let sums = [&row.owner, &entry.owner].map(|it| access_checksum(it, &entry.settings));
-            row.last_checksum.is_some() && sums.contains(&row.last_checksum)
+            row.is_tombstone()
+                && row.imported.is_some_and(|(id, given)| id == row.id && given.is_some())
+                && row.last_checksum == access_checksum(&row.owner, &entry.settings)
         })
     }
 
-    /// Returns whether an imported bucket with the name of `entry` may have been changed before it was deleted, and
-    /// no later one of its owner exists.
+    /// Returns whether a bucket was imported under `name`, changed and deleted, unless the bucket `id` is that of the
+    /// last import or a later one.
     #[must_use]
-    pub fn has_deleted_changed_import(&self, entry: &BucketEntry) -> bool {
-        self.cache.bucket_row(entry.name.as_str()).is_some_and(|row| {
-            row.imported.is_some_and(|(id, given)| {
-                let is_gone = row.is_tombstone() || row.id != id && row.owner != entry.owner;
-                is_gone && (given.is_none() || row.last_checksum != given)
-            })
+    pub fn has_deleted_changed_import(&self, id: Option<BucketId>, name: &str) -> bool {
+        let Some(row) = self.cache.bucket_row(name) else { return false };
+        row.last_import().is_some_and(|(import, given)| {
+            let mut since = row.former.iter().chain([&row.id]).skip_while(|it| **it != import);
+            given.is_none() && since.all(|it| Some(*it) != id)
         })
     }
 

@@ -132,8 +132,7 @@ impl Registry {
             row.settings = Arc::clone(&existing.settings);
         }
         let mut row = self.with_entry(&row, wanted)?;
-        let is_unchanged =
-            row.imported.is_none_or(|it| it.1.is_some() && it.1 == row.last_checksum);
+        let is_unchanged = row.imported.is_none_or(|it| it.1.is_some());
         row.imported = Some((row.id, row.entry_checksum().filter(|_| is_unchanged)));
         self.replace(existing.as_ref(), &row, Propagation::Quorum).await.map(drop)
     }

@@ -82,7 +82,7 @@ pub struct BucketRow {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) last_checksum: Option<u32>,
     /// The last bucket with this name that was imported, and the checksum of the access that it was given. That is
-    /// `None` if an earlier one was changed, because the change must count for all later imports.
+    /// `None` once an import was changed and deleted, because the change must count for all later imports.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) imported: Option<(BucketId, Option<u32>)>,
 }
@@ -190,7 +190,14 @@ impl BucketRow {
     pub(super) fn follow(&mut self, deleted: &Self) {
         self.epoch = deleted.epoch.saturating_add(1);
         self.former = deleted.predecessors_including_self();
-        (self.last_checksum, self.imported) = (deleted.entry_checksum(), deleted.imported);
+        (self.last_checksum, self.imported) = (deleted.entry_checksum(), deleted.last_import());
+    }
+
+    /// Returns `imported`, without the checksum if this row is that bucket, and it was changed and deleted.
+    pub(super) fn last_import(&self) -> Option<(BucketId, Option<u32>)> {
+        let (id, given) = self.imported?;
+        let has_changed = id == self.id && self.is_tombstone() && self.last_checksum != given;
+        Some((id, given.filter(|_| !has_changed)))
     }
 
     /// Returns whether this row is that of `id`, or may have replaced it.

@@ -11,7 +11,7 @@ from backup_pair import status
 from cluster import until
 from content import KIB
 from data_0e08512 import Facts
-from iam_accounts import Account, allow, policy
+from iam_accounts import Account, allow, deny, policy
 from replicas import ENABLED, PATIENCE_SECONDS, end_second
 from test_backup_archive import LARGE, PHOTOS, Archive, NewNode, archive, new_node, provider, store  # noqa: F401
 from test_backup_commands import Clusters
@@ -234,3 +234,27 @@ def test_a_restore_in_place_spares_the_null_version_below_a_marker(archive: Arch
     assert '"key-0" is missing' in archive.run(node, "restore", "photos", "--in-place", "--to", before, code=3)
 
     assert s3.get_object(**key, VersionId="null")["Body"].read() == b"later"
+
+
+@pytest.mark.lengthy
+@pytest.mark.parametrize("is_restored", [False, True])
+def test_a_successor_does_not_vouch_for_a_bucket_that_was_deleted_with_a_denial(
+    archive: Archive, new_node: NewNode, is_restored: bool
+) -> None:
+    node = archive.production
+    archive.run(node, "setup")
+    before = archive.proven_second(node)
+    node.cli("backup", "stop")
+    node = new_node() if is_restored else node
+    s3, restore = node.s3(), ("restore", "photos", "--account", node.cluster.key[0], "--to", before)
+    if is_restored:
+        archive.run(node, *restore)
+    s3.put_bucket_policy(**PHOTOS, Policy=policy({**deny("s3:GetObject", "arn:aws:s3:::photos/*"), "Principal": "*"}))
+    for name in GOOD:
+        s3.delete_object(**PHOTOS, Key=name)
+    s3.delete_bucket(**PHOTOS)
+
+    s3.create_bucket(**PHOTOS)
+    assert "last settings of bucket photos" in archive.run(node, *restore, "--as", "beside", code=3)
+    s3.delete_bucket(**PHOTOS)
+    assert "last settings of bucket photos" in archive.run(node, *restore, code=3)

@@ -97,10 +97,10 @@ fn saved_deletions(registry: &Registry, entries: &[Entry]) -> Vec<BucketName> {
 }
 
 /// Closes the buckets in `entries` that this cluster may have changed before it deleted them, unless the backup has
-/// that change. It has the `last` commit, and the last settings of the buckets in `known`.
+/// that change. It has the commits from `source` to `last`, and the last settings of the buckets in `known`.
 fn close_unsaved_deletions(
     registry: &Registry,
-    (last, known): (&Commit, &[BucketName]),
+    (source, last, known): (&Commit, &Commit, &[BucketName]),
     entries: &mut [Entry],
 ) -> Vec<String> {
     let mut notes = Vec::new();
@@ -112,9 +112,11 @@ fn close_unsaved_deletions(
         let has_changed = saved.is_some_and(|it| {
             registry.bucket_checksum(it.id, &it.name).is_none_or(|own| Some(own) != it.checksum)
         });
+        let id = source.bucket(bucket.name.as_str()).map(|it| it.id);
         // The deleted bucket may be from an earlier restore, whose ID the backup does not know.
         if has_changed
-            || registry.has_deleted_changed_import(bucket) && !known.contains(&bucket.name)
+            || registry.has_deleted_changed_import(id, bucket.name.as_str())
+                && !known.contains(&bucket.name)
         {
             notes.extend(close_unseen_buckets(std::slice::from_mut(entry), &[]));
         }
@@ -322,7 +324,7 @@ impl RestoreBackupRequest {
             }
             withheld.narrowed.extend(close_unseen_buckets(&mut wanted, seen));
         }
-        let saved = (last_commit.as_ref().unwrap_or(&source.commit), &known[..]);
+        let saved = (&source.commit, last_commit.as_ref().unwrap_or(&source.commit), &known[..]);
         withheld.narrowed.extend(close_unsaved_deletions(registry, saved, &mut wanted));
         withheld.narrowed.extend(registry.withhold_local_revocations(&mut wanted));
         withheld.narrowed.extend(registry.unimported_identities(&wanted));
