@@ -280,6 +280,9 @@ pub(super) trait PortableRow: FullyReplicated {
     /// Returns the row with that time, where `None` stands for the time of the row's next write.
     fn with_entry_changed(&self, entry_changed: Option<UnixMillis>) -> Self;
 
+    /// Records what the row must remember about replacing `_previous` at `_now`.
+    fn note_change(&mut self, _previous: &Self, _now: UnixMillis) {}
+
     /// Returns the row that ends an unfinished deletion, if this row is being deleted.
     fn reactivated(&self) -> Option<Self> {
         None
@@ -351,6 +354,12 @@ impl PortableRow for BucketRow {
         Some(Entry::Bucket(Box::new(self.to_entry())))
     }
 
+    fn note_change(&mut self, previous: &Self, now: UnixMillis) {
+        if self.id == previous.id && self.entry_checksum() != previous.entry_checksum() {
+            self.access_changed = Some(now);
+        }
+    }
+
     fn reactivated(&self) -> Option<Self> {
         (self.state == BucketState::Deleting)
             .then(|| Self { state: BucketState::Active, ..self.clone() })
@@ -390,7 +399,11 @@ impl Registry {
         let is_dated = self.has_sites() && next.entry_key().is_global();
         let digest = |row: &R| StoredEntry::of(Some(row), &self.cache).digest;
         let unchanged = expected.filter(|&row| is_dated && digest(row) == digest(next));
-        next.with_entry_changed(unchanged.map(R::entry_changed))
+        let mut row = next.with_entry_changed(unchanged.map(R::entry_changed));
+        if let Some(previous) = expected {
+            row.note_change(previous, self.coordinator.context().clock.wall());
+        }
+        row
     }
 
     /// Returns the checksum of a bucket's access. A deleted bucket keeps its last one until its name is deleted again.
@@ -404,31 +417,11 @@ impl Registry {
         }
     }
 
-    /// Returns whether the only changed import with the name of `entry` gave the same access when it was deleted.
+    /// Returns whether a bucket with this name had its access changed at `time` or later, and was then deleted.
     #[must_use]
-    pub fn was_deleted_as(&self, entry: &BucketEntry) -> bool {
-        self.cache.bucket_row(entry.name.as_str()).is_some_and(|row| {
-            row.is_tombstone()
-                && row.imported.is_some_and(|(id, given)| id == row.id && given.is_some())
-                && row.last_checksum == access_checksum(&row.owner, &entry.settings)
-        })
-    }
-
-    /// Returns whether a bucket was imported under `name`, changed and deleted, unless the bucket `id` is that of the
-    /// last import or a later one.
-    #[must_use]
-    pub fn has_deleted_changed_import(&self, id: Option<BucketId>, name: &str) -> bool {
-        let Some(row) = self.cache.bucket_row(name) else { return false };
-        row.last_import().is_some_and(|(import, given)| {
-            let mut since = row.former.iter().chain([&row.id]).skip_while(|it| **it != import);
-            given.is_none() && since.all(|it| Some(*it) != id)
-        })
-    }
-
-    /// Returns whether this cluster may have had the bucket `id` under `name`.
-    #[must_use]
-    pub fn may_have_had(&self, id: BucketId, name: &str) -> bool {
-        self.cache.bucket_row(name).is_some_and(|row| row.may_follow(id))
+    pub fn has_deleted_change(&self, name: &BucketName, time: UnixMillis) -> bool {
+        self.cache.bucket_row(name.as_str()).and_then(|it| it.deleted_access_changed())
+            >= Some(time)
     }
 
     /// Returns an entry from this node's replica.

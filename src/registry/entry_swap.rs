@@ -131,9 +131,7 @@ impl Registry {
             // The settings of a tombstone are the erasure codes of the data that may remain.
             row.settings = Arc::clone(&existing.settings);
         }
-        let mut row = self.with_entry(&row, wanted)?;
-        let is_unchanged = row.imported.is_none_or(|it| it.1.is_some());
-        row.imported = Some((row.id, row.entry_checksum().filter(|_| is_unchanged)));
+        let row = self.with_entry(&row, wanted)?;
         self.replace(existing.as_ref(), &row, Propagation::Quorum).await.map(drop)
     }
 

@@ -81,10 +81,12 @@ pub struct BucketRow {
     /// The checksum of the access that the last deleted bucket with this name gave.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) last_checksum: Option<u32>,
-    /// The last bucket with this name that was imported, and the checksum of the access that it was given. That is
-    /// `None` once an import was changed and deleted, because the change must count for all later imports.
+    /// The time of the last change of the access that this bucket gives.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) imported: Option<(BucketId, Option<u32>)>,
+    pub(super) access_changed: Option<UnixMillis>,
+    /// The latest such time among the earlier buckets with this name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) former_access_changed: Option<UnixMillis>,
 }
 
 impl Format for BucketRow {
@@ -190,19 +192,13 @@ impl BucketRow {
     pub(super) fn follow(&mut self, deleted: &Self) {
         self.epoch = deleted.epoch.saturating_add(1);
         self.former = deleted.predecessors_including_self();
-        (self.last_checksum, self.imported) = (deleted.entry_checksum(), deleted.last_import());
+        self.last_checksum = deleted.entry_checksum();
+        self.former_access_changed = deleted.deleted_access_changed();
     }
 
-    /// Returns `imported`, without the checksum if this row is that bucket, and it was changed and deleted.
-    pub(super) fn last_import(&self) -> Option<(BucketId, Option<u32>)> {
-        let (id, given) = self.imported?;
-        let has_changed = id == self.id && self.is_tombstone() && self.last_checksum != given;
-        Some((id, given.filter(|_| !has_changed)))
-    }
-
-    /// Returns whether this row is that of `id`, or may have replaced it.
-    pub(super) fn may_follow(&self, id: BucketId) -> bool {
-        self.id == id || self.former.contains(&id) || self.former.len() >= MAX_PREDECESSORS
+    /// Returns the last time at which a deleted bucket with this name had its access changed.
+    pub(super) fn deleted_access_changed(&self) -> Option<UnixMillis> {
+        self.access_changed.filter(|_| self.is_tombstone()).max(self.former_access_changed)
     }
 
     /// Converts the row to the record that the frontends use.
@@ -352,7 +348,8 @@ mod tests {
             has_sloppy_values: None,
             entry_changed: None,
             last_checksum: None,
-            imported: None,
+            access_changed: None,
+            former_access_changed: None,
             plain_since: None,
             versioned_since: None,
             former: Vec::new(),

@@ -14,7 +14,7 @@ use crate::entries::{BucketEntry, Entry, EntryKey};
 use crate::identities::{
     Account, IdentityKind, Withheld, account_in, is_account_row, withhold_later_revocations,
 };
-use crate::records::BucketName;
+use crate::records::{BucketName, OwnerId};
 use crate::service::Registry;
 use crate::settings::policy::IdentityPolicy;
 use crate::settings::{
@@ -275,14 +275,19 @@ fn withhold_beside(
 }
 
 impl Registry {
-    /// Takes the access from the buckets in `entries` that they no longer give in this cluster.
-    pub fn withhold_local_revocations(&self, entries: &mut [Entry]) -> Vec<String> {
+    /// Takes the access from the buckets in `entries` that they no longer give in this cluster. `heir` is the account
+    /// that receives them instead of their owners.
+    pub fn withhold_local_revocations(
+        &self,
+        entries: &mut [Entry],
+        heir: Option<&OwnerId>,
+    ) -> Vec<String> {
         let local_form = |entry: &Entry| {
             let Entry::Bucket(saved) = entry else { return None };
             let row = self.cache.bucket_row(saved.name.as_str()).filter(|it| !it.is_tombstone())?;
             let mut own = row.to_entry();
-            // An earlier restore may have given the bucket to another account.
-            if row.imported.is_some_and(|it| it.0 == row.id) && !continues(&own, saved) {
+            // An earlier restore may have given the bucket to that account.
+            if heir == Some(&row.owner) && row.access_changed.is_some() && !continues(&own, saved) {
                 own.owner.clone_from(&saved.owner);
             }
             Some(Entry::Bucket(Box::new(own)))

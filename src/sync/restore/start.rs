@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use quorate_base::env::UnixMillis;
 use quorate_macros::boxed;
 use quorate_registry::backup::{
     Withheld, close_unseen_buckets, denials_of_bucket, forget_copy, pause_expiry, rename_bucket,
@@ -87,41 +88,15 @@ fn refusal(reason: impl std::fmt::Display) -> ArchiveError {
     ArchiveError::Other(reason.to_string())
 }
 
-/// Returns the buckets in `entries` whose names this cluster last deleted with the access that they give.
-fn saved_deletions(registry: &Registry, entries: &[Entry]) -> Vec<BucketName> {
-    let name_of = |entry: &Entry| match entry {
-        Entry::Bucket(it) if registry.was_deleted_as(it) => Some(it.name.clone()),
-        _ => None,
-    };
-    entries.iter().filter_map(name_of).collect()
-}
-
-/// Closes the buckets in `entries` that this cluster may have changed before it deleted them, unless the backup has
-/// that change. It has the commits from `source` to `last`, and the last settings of the buckets in `known`.
+/// Closes the buckets in `entries` whose namesakes this cluster has changed since it `saved` its settings, and deleted.
 fn close_unsaved_deletions(
     registry: &Registry,
-    (source, last, known): (&Commit, &Commit, &[BucketName]),
+    saved: UnixMillis,
     entries: &mut [Entry],
 ) -> Vec<String> {
-    let mut notes = Vec::new();
-    for entry in entries {
-        let Entry::Bucket(bucket) = &*entry else { continue };
-        let saved = last.bucket(bucket.name.as_str()).filter(|it| {
-            registry.bucket_by_id(it.id).is_none() && registry.may_have_had(it.id, &it.name)
-        });
-        let has_changed = saved.is_some_and(|it| {
-            registry.bucket_checksum(it.id, &it.name).is_none_or(|own| Some(own) != it.checksum)
-        });
-        let id = source.bucket(bucket.name.as_str()).map(|it| it.id);
-        // The deleted bucket may be from an earlier restore, whose ID the backup does not know.
-        if has_changed
-            || registry.has_deleted_changed_import(id, bucket.name.as_str())
-                && !known.contains(&bucket.name)
-        {
-            notes.extend(close_unseen_buckets(std::slice::from_mut(entry), &[]));
-        }
-    }
-    notes
+    let is_unsaved = |entry: &&mut Entry| matches!(entry, Entry::Bucket(it) if registry.has_deleted_change(&it.name, saved));
+    let unsaved = entries.iter_mut().filter(is_unsaved);
+    unsaved.flat_map(|it| close_unseen_buckets(std::slice::from_mut(it), &[])).collect()
 }
 
 /// A restore that has passed its checks.
@@ -143,6 +118,8 @@ struct Source {
     name: CommitName,
     commit: Commit,
     entries: Vec<Entry>,
+    /// The time before which it has every change of this cluster's settings. That is zero if another cluster wrote it.
+    own_until: UnixMillis,
 }
 
 impl RestoreBackupRequest {
@@ -170,7 +147,10 @@ impl RestoreBackupRequest {
         let export = Manifest::read(&provider, &commit).await?.export;
         let entries =
             registry.open_export(&export, Some(&self.passphrase), None).await.map_err(refusal)?;
-        Ok(Source { access: (target, key), name, commit, entries })
+        let layout = replicator.catalog.coordinator().layout();
+        let is_own = layout.is_ok_and(|it| it.cluster().to_string() == export.cluster_id);
+        let own_until = if is_own { commit.collected } else { UnixMillis(0) };
+        Ok(Source { access: (target, key), name, commit, entries, own_until })
     }
 
     /// Returns the settings with which a bucket is created.
@@ -275,6 +255,7 @@ impl RestoreBackupRequest {
         &self,
         replicator: &Replicator,
         source: &mut Source,
+        owner: Option<&OwnerId>,
     ) -> Result<(Withheld, Option<String>), ArchiveError> {
         let (registry, mut withheld) = (replicator.catalog.registry(), Withheld::default());
         if self.undo_revocations || self.resume_lifecycle || self.mode != RestoreMode::New {
@@ -287,7 +268,7 @@ impl RestoreBackupRequest {
         };
         let (mut wanted, mut doubt) =
             (Vec::from_iter(source.entries.extract_if(.., is_wanted)), None);
-        let (mut last_commit, mut known) = (None, saved_deletions(registry, &wanted));
+        let mut saved = source.own_until;
         // The last policies of deleted buckets come first, because they may read the tags of identities.
         let (deleted, mut gone) =
             (self.last_commits.iter().map(|it| (it.0, Some(it.1))), Vec::new());
@@ -295,8 +276,7 @@ impl RestoreBackupRequest {
             // An attacker may have written that commit, and must not be able to prevent the restore.
             let mut entries = match self.open(replicator, commit).await {
                 Ok(it) => {
-                    last_commit = Some(it.commit);
-                    known.extend(saved_deletions(registry, &it.entries));
+                    saved = if names.is_none() { saved.max(it.own_until) } else { saved };
                     Some(it.entries)
                 }
                 Err(error) if error.is_transient() => return Err(error),
@@ -324,9 +304,8 @@ impl RestoreBackupRequest {
             }
             withheld.narrowed.extend(close_unseen_buckets(&mut wanted, seen));
         }
-        let saved = (&source.commit, last_commit.as_ref().unwrap_or(&source.commit), &known[..]);
         withheld.narrowed.extend(close_unsaved_deletions(registry, saved, &mut wanted));
-        withheld.narrowed.extend(registry.withhold_local_revocations(&mut wanted));
+        withheld.narrowed.extend(registry.withhold_local_revocations(&mut wanted, owner));
         withheld.narrowed.extend(registry.unimported_identities(&wanted));
         withheld.narrowed.dedup();
         source.entries.extend(wanted);
@@ -381,7 +360,7 @@ impl RestoreBackupRequest {
         let (registry, context) =
             (replicator.catalog.registry(), replicator.catalog.coordinator().context());
         let mut source = self.open(replicator, &self.commit).await?;
-        let (withheld, doubt) = self.withhold(replicator, &mut source).await?;
+        let (withheld, doubt) = self.withhold(replicator, &mut source, owner.as_ref()).await?;
         let has_withheld = !withheld.revoked.is_empty() || !withheld.narrowed.is_empty();
         let entries = if self.with_settings { source.entries.clone() } else { Vec::new() };
         let doubt = doubt.or_else(|| {
