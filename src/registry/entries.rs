@@ -417,13 +417,6 @@ impl Registry {
         }
     }
 
-    /// Returns whether a bucket with this name had its access changed at `time` or later, and was then deleted.
-    #[must_use]
-    pub fn has_deleted_change(&self, name: &BucketName, time: UnixMillis) -> bool {
-        self.cache.bucket_row(name.as_str()).and_then(|it| it.deleted_access_changed())
-            >= Some(time)
-    }
-
     /// Returns an entry from this node's replica.
     #[must_use]
     pub fn entry(&self, key: &EntryKey) -> StoredEntry {

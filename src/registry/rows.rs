@@ -84,9 +84,9 @@ pub struct BucketRow {
     /// The time of the last change of the access that this bucket gives.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) access_changed: Option<UnixMillis>,
-    /// The latest such time among the earlier buckets with this name.
+    /// The latest such time among the earlier buckets with this name, and the creation time of that bucket.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) former_access_changed: Option<UnixMillis>,
+    pub(super) former_access_changed: Option<(UnixMillis, UnixMillis)>,
 }
 
 impl Format for BucketRow {
@@ -196,9 +196,10 @@ impl BucketRow {
         self.former_access_changed = deleted.deleted_access_changed();
     }
 
-    /// Returns the last time at which a deleted bucket with this name had its access changed.
-    pub(super) fn deleted_access_changed(&self) -> Option<UnixMillis> {
-        self.access_changed.filter(|_| self.is_tombstone()).max(self.former_access_changed)
+    /// Returns the last time at which a deleted bucket with this name had its access changed, and its creation time.
+    pub(super) fn deleted_access_changed(&self) -> Option<(UnixMillis, UnixMillis)> {
+        let own = self.access_changed.filter(|_| self.is_tombstone());
+        own.map(|it| (it, self.created)).or(self.former_access_changed)
     }
 
     /// Converts the row to the record that the frontends use.

@@ -258,3 +258,33 @@ def test_a_successor_does_not_vouch_for_a_bucket_that_was_deleted_with_a_denial(
     assert "last settings of bucket photos" in archive.run(node, *restore, "--as", "beside", code=3)
     s3.delete_bucket(**PHOTOS)
     assert "last settings of bucket photos" in archive.run(node, *restore, code=3)
+
+
+@pytest.mark.lengthy
+@pytest.mark.parametrize("gap", ["stopped", "transferred"])
+def test_an_earlier_deletion_does_not_vouch_for_a_restored_bucket(archive: Archive, gap: str) -> None:
+    node, public = archive.production, allow("s3:GetObject", "arn:aws:s3:::photos/*")
+    node.s3().create_bucket(Bucket="other")
+    node.s3().put_bucket_policy(**PHOTOS, Policy=policy({**public, "Principal": "*"}))
+    key = Account(node).key if gap == "transferred" else node.cluster.key
+    archive.run(node, "setup")
+    restore = ("restore", "photos", "--account", key[0], "--to", archive.proven_second(node))
+
+    def delete(owner: tuple[str, str]) -> None:
+        for name in GOOD:
+            node.s3(owner).delete_object(**PHOTOS, Key=name)
+        node.s3(owner).delete_bucket(**PHOTOS)
+
+    delete(node.cluster.key)
+    archive.save(node)
+    if gap == "stopped":
+        node.cli("backup", "stop")
+    archive.run(node, *restore)
+    node.s3(key).delete_bucket_policy(**PHOTOS)
+    if gap == "transferred":
+        archive.save(node)
+    delete(key)
+    archive.run(node, "setup")
+
+    assert "Allow statements are removed" in archive.run(node, *restore, code=3)
+    assert attempt(node.s3(key).get_bucket_policy, **PHOTOS) == {"Error": 404}

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_base::env::Entropy;
+use quorate_base::env::{Entropy, UnixMillis};
 use quorate_cluster::tables::Record as _;
 
 use crate::entries::{BucketEntry, Entry, EntryKey};
@@ -275,6 +275,39 @@ fn withhold_beside(
 }
 
 impl Registry {
+    fn deleted_change(&self, bucket: &BucketEntry) -> Option<(UnixMillis, UnixMillis)> {
+        self.cache.bucket_row(bucket.name.as_str())?.deleted_access_changed()
+    }
+
+    /// Returns the names in `entries` for which `later` has the last change that this cluster made to a bucket before
+    /// it deleted it. `later` has all changes of this cluster before `until`.
+    #[must_use]
+    pub fn saved_deletions(
+        &self,
+        entries: &[Entry],
+        later: &[Entry],
+        until: UnixMillis,
+    ) -> Vec<BucketName> {
+        let buckets = LaterBuckets::of(later);
+        let name_of = |entry: &Entry| {
+            let Entry::Bucket(bucket) = entry else { return None };
+            let (form, (time, created)) = (buckets.find(bucket)?, self.deleted_change(bucket)?);
+            (form.created == created && time < until).then(|| bucket.name.clone())
+        };
+        entries.iter().filter_map(name_of).collect()
+    }
+
+    /// Closes the buckets in `entries` whose namesakes this cluster has changed and deleted, except the `saved` ones.
+    pub fn close_unsaved_deletions(
+        &self,
+        entries: &mut [Entry],
+        saved: &[BucketName],
+    ) -> Vec<String> {
+        let is_unsaved = |entry: &&mut Entry| matches!(entry, Entry::Bucket(it) if self.deleted_change(it).is_some() && !saved.contains(&it.name));
+        let unsaved = entries.iter_mut().filter(is_unsaved);
+        unsaved.flat_map(|it| close_unseen_buckets(std::slice::from_mut(it), &[])).collect()
+    }
+
     /// Takes the access from the buckets in `entries` that they no longer give in this cluster. `heir` is the account
     /// that receives them instead of their owners.
     pub fn withhold_local_revocations(

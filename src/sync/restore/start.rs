@@ -88,17 +88,6 @@ fn refusal(reason: impl std::fmt::Display) -> ArchiveError {
     ArchiveError::Other(reason.to_string())
 }
 
-/// Closes the buckets in `entries` whose namesakes this cluster has changed since it `saved` its settings, and deleted.
-fn close_unsaved_deletions(
-    registry: &Registry,
-    saved: UnixMillis,
-    entries: &mut [Entry],
-) -> Vec<String> {
-    let is_unsaved = |entry: &&mut Entry| matches!(entry, Entry::Bucket(it) if registry.has_deleted_change(&it.name, saved));
-    let unsaved = entries.iter_mut().filter(is_unsaved);
-    unsaved.flat_map(|it| close_unseen_buckets(std::slice::from_mut(it), &[])).collect()
-}
-
 /// A restore that has passed its checks.
 pub struct PreparedRestore {
     /// The entries that the caller imports between [`PreparedRestore::announce`] and [`PreparedRestore::begin`].
@@ -268,31 +257,30 @@ impl RestoreBackupRequest {
         };
         let (mut wanted, mut doubt) =
             (Vec::from_iter(source.entries.extract_if(.., is_wanted)), None);
-        let mut saved = source.own_until;
+        let mut saved = registry.saved_deletions(&wanted, &wanted, source.own_until);
         // The last policies of deleted buckets come first, because they may read the tags of identities.
         let (deleted, mut gone) =
             (self.last_commits.iter().map(|it| (it.0, Some(it.1))), Vec::new());
         for (commit, names) in deleted.chain(self.later_commits.iter().map(|it| (it, None))) {
             // An attacker may have written that commit, and must not be able to prevent the restore.
-            let mut entries = match self.open(replicator, commit).await {
-                Ok(it) => {
-                    saved = if names.is_none() { saved.max(it.own_until) } else { saved };
-                    Some(it.entries)
-                }
+            let (mut entries, until) = match self.open(replicator, commit).await {
+                Ok(it) => (Some(it.entries), it.own_until),
                 Err(error) if error.is_transient() => return Err(error),
                 Err(error) => {
                     doubt = Some(format!("access that was revoked later may return: {error}"));
-                    None
+                    (None, UnixMillis(0))
                 }
             };
             if let Some(names) = names {
                 let is_named = |it: &Entry| matches!(it, Entry::Bucket(it) if names.contains(&it.name.to_string()));
                 let last = Vec::from_iter(entries.into_iter().flatten().filter(is_named));
                 withheld.narrowed.extend(withhold_bucket_access(&mut wanted, &last));
+                saved.extend(registry.saved_deletions(&wanted, &last, until));
                 gone.extend(last);
                 continue;
             }
             if let Some(later) = &entries {
+                saved.extend(registry.saved_deletions(&wanted, later, until));
                 let found = registry.withhold_from_import(&mut wanted, later);
                 withheld.revoked.extend(found.revoked);
                 withheld.narrowed.extend(found.narrowed);
@@ -304,7 +292,7 @@ impl RestoreBackupRequest {
             }
             withheld.narrowed.extend(close_unseen_buckets(&mut wanted, seen));
         }
-        withheld.narrowed.extend(close_unsaved_deletions(registry, saved, &mut wanted));
+        withheld.narrowed.extend(registry.close_unsaved_deletions(&mut wanted, &saved));
         withheld.narrowed.extend(registry.withhold_local_revocations(&mut wanted, owner));
         withheld.narrowed.extend(registry.unimported_identities(&wanted));
         withheld.narrowed.dedup();
