@@ -280,8 +280,8 @@ pub(super) trait PortableRow: FullyReplicated {
     /// Returns the row with that time, where `None` stands for the time of the row's next write.
     fn with_entry_changed(&self, entry_changed: Option<UnixMillis>) -> Self;
 
-    /// Records what the row must remember about replacing `_previous` at `_now`.
-    fn note_change(&mut self, _previous: &Self, _now: UnixMillis) {}
+    /// Records what the row must remember about replacing `_previous`.
+    fn note_change(&mut self, _previous: &Self) {}
 
     /// Returns the row that ends an unfinished deletion, if this row is being deleted.
     fn reactivated(&self) -> Option<Self> {
@@ -329,7 +329,7 @@ impl BucketRow {
 }
 
 /// Returns the checksum of everything that a restore may have to withhold from a bucket.
-fn access_checksum(owner: &OwnerId, settings: &BucketSettings) -> Option<u32> {
+pub(super) fn access_checksum(owner: &OwnerId, settings: &BucketSettings) -> Option<u32> {
     let BucketSettings { grants, acl, policy, logging, subscriptions, .. } = settings;
     let targets = Vec::from_iter(subscriptions.of(Purpose::Notification).map(|it| &it.target));
     let (blocked, heeds_acls) = (settings.blocked(), settings.heeds_object_acls());
@@ -354,10 +354,9 @@ impl PortableRow for BucketRow {
         Some(Entry::Bucket(Box::new(self.to_entry())))
     }
 
-    fn note_change(&mut self, previous: &Self, now: UnixMillis) {
-        if self.id == previous.id && self.entry_checksum() != previous.entry_checksum() {
-            self.access_changed = Some(now);
-        }
+    fn note_change(&mut self, previous: &Self) {
+        self.has_changed_access |=
+            self.id == previous.id && self.entry_checksum() != previous.entry_checksum();
     }
 
     fn reactivated(&self) -> Option<Self> {
@@ -401,7 +400,7 @@ impl Registry {
         let unchanged = expected.filter(|&row| is_dated && digest(row) == digest(next));
         let mut row = next.with_entry_changed(unchanged.map(R::entry_changed));
         if let Some(previous) = expected {
-            row.note_change(previous, self.coordinator.context().clock.wall());
+            row.note_change(previous);
         }
         row
     }

@@ -81,12 +81,12 @@ pub struct BucketRow {
     /// The checksum of the access that the last deleted bucket with this name gave.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) last_checksum: Option<u32>,
-    /// The time of the last change of the access that this bucket gives.
+    /// Whether the access that this bucket gives has changed since its creation.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) has_changed_access: bool,
+    /// The creation time and the last checksum of the latest earlier bucket with this name for which that is true.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) access_changed: Option<UnixMillis>,
-    /// The latest such time among the earlier buckets with this name, and the creation time of that bucket.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) former_access_changed: Option<(UnixMillis, UnixMillis)>,
+    pub(super) changed_predecessor: Option<(UnixMillis, u32)>,
 }
 
 impl Format for BucketRow {
@@ -193,13 +193,13 @@ impl BucketRow {
         self.epoch = deleted.epoch.saturating_add(1);
         self.former = deleted.predecessors_including_self();
         self.last_checksum = deleted.entry_checksum();
-        self.former_access_changed = deleted.deleted_access_changed();
+        self.changed_predecessor = deleted.deleted_change();
     }
 
-    /// Returns the last time at which a deleted bucket with this name had its access changed, and its creation time.
-    pub(super) fn deleted_access_changed(&self) -> Option<(UnixMillis, UnixMillis)> {
-        let own = self.access_changed.filter(|_| self.is_tombstone());
-        own.map(|it| (it, self.created)).or(self.former_access_changed)
+    /// Returns the creation time and the last checksum of the latest deleted bucket with this name whose access changed.
+    pub(super) fn deleted_change(&self) -> Option<(UnixMillis, u32)> {
+        let own = self.last_checksum.filter(|_| self.is_tombstone() && self.has_changed_access);
+        own.map(|it| (self.created, it)).or(self.changed_predecessor)
     }
 
     /// Converts the row to the record that the frontends use.
@@ -349,8 +349,8 @@ mod tests {
             has_sloppy_values: None,
             entry_changed: None,
             last_checksum: None,
-            access_changed: None,
-            former_access_changed: None,
+            has_changed_access: false,
+            changed_predecessor: None,
             plain_since: None,
             versioned_since: None,
             former: Vec::new(),

@@ -262,7 +262,9 @@ def test_a_successor_does_not_vouch_for_a_bucket_that_was_deleted_with_a_denial(
 
 @pytest.mark.lengthy
 @pytest.mark.parametrize("gap", ["stopped", "transferred"])
-def test_an_earlier_deletion_does_not_vouch_for_a_restored_bucket(archive: Archive, gap: str) -> None:
+def test_an_earlier_deletion_does_not_vouch_for_a_restored_bucket(
+    archive: Archive, new_node: NewNode, gap: str
+) -> None:
     node, public = archive.production, allow("s3:GetObject", "arn:aws:s3:::photos/*")
     node.s3().create_bucket(Bucket="other")
     node.s3().put_bucket_policy(**PHOTOS, Policy=policy({**public, "Principal": "*"}))
@@ -286,5 +288,26 @@ def test_an_earlier_deletion_does_not_vouch_for_a_restored_bucket(archive: Archi
     delete(key)
     archive.run(node, "setup")
 
-    assert "Allow statements are removed" in archive.run(node, *restore, code=3)
+    if gap == "transferred":
+        archive.save(node)
+        node = new_node()
+        key, restore = node.cluster.key, (*restore[:3], node.cluster.key[0], *restore[4:])
+    assert "Withheld" in archive.run(node, *restore, code=3)
     assert attempt(node.s3(key).get_bucket_policy, **PHOTOS) == {"Error": 404}
+
+
+@pytest.mark.lengthy
+def test_a_bucket_that_is_deleted_by_accident_returns_with_its_policy_each_time(archive: Archive) -> None:
+    node, s3, public = archive.production, archive.production.s3(), allow("s3:GetObject", "arn:aws:s3:::photos/*")
+    s3.create_bucket(Bucket="other")
+    archive.run(node, "setup")
+    s3.put_bucket_policy(**PHOTOS, Policy=policy({**public, "Principal": "*"}))
+
+    for _ in range(2):
+        before = archive.proven_second(node)
+        for name in GOOD:
+            s3.delete_object(**PHOTOS, Key=name)
+        s3.delete_bucket(**PHOTOS)
+        archive.run(node, "restore", "photos", "--to", before)
+
+        assert "GetObject" in s3.get_bucket_policy(**PHOTOS)["Policy"] and contents(s3, "photos") == GOOD

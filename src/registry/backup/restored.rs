@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use quorate_base::env::{Entropy, UnixMillis};
 use quorate_cluster::tables::Record as _;
 
-use crate::entries::{BucketEntry, Entry, EntryKey};
+use crate::entries::{BucketEntry, Entry, EntryKey, access_checksum};
 use crate::identities::{
     Account, IdentityKind, Withheld, account_in, is_account_row, withhold_later_revocations,
 };
@@ -48,6 +48,14 @@ pub fn rename_bucket(entry: &mut BucketEntry, name: BucketName) -> Result<(), St
     settings.logging = None;
     entry.name = name;
     Ok(())
+}
+
+/// Gives a bucket to `heir`, if there is one. Its later forms then still count as those of the saved bucket.
+pub fn hand_over(entry: &mut BucketEntry, heir: Option<&OwnerId>) {
+    if let Some(heir) = heir.filter(|it| **it != entry.owner) {
+        let former = std::mem::replace(&mut entry.owner, heir.clone());
+        entry.settings.former_owners.entry(former).or_default();
+    }
 }
 
 /// Removes the rule that filled the exact copy of the bucket `original`, which a restored bucket does not continue.
@@ -275,24 +283,21 @@ fn withhold_beside(
 }
 
 impl Registry {
-    fn deleted_change(&self, bucket: &BucketEntry) -> Option<(UnixMillis, UnixMillis)> {
-        self.cache.bucket_row(bucket.name.as_str())?.deleted_access_changed()
+    /// Returns the creation time and the last checksum of `bucket` or a successor, if it was changed and deleted here.
+    fn deleted_change(&self, bucket: &BucketEntry) -> Option<(UnixMillis, u32)> {
+        let row = self.cache.bucket_row(bucket.name.as_str())?;
+        row.deleted_change().filter(|it| it.0 >= bucket.created)
     }
 
-    /// Returns the names in `entries` for which `later` has the last change that this cluster made to a bucket before
-    /// it deleted it. `later` has all changes of this cluster before `until`.
+    /// Returns the names in `entries` whose changed and deleted buckets `later` has with their last access.
     #[must_use]
-    pub fn saved_deletions(
-        &self,
-        entries: &[Entry],
-        later: &[Entry],
-        until: UnixMillis,
-    ) -> Vec<BucketName> {
+    pub fn saved_deletions(&self, entries: &[Entry], later: &[Entry]) -> Vec<BucketName> {
         let buckets = LaterBuckets::of(later);
         let name_of = |entry: &Entry| {
             let Entry::Bucket(bucket) = entry else { return None };
-            let (form, (time, created)) = (buckets.find(bucket)?, self.deleted_change(bucket)?);
-            (form.created == created && time < until).then(|| bucket.name.clone())
+            let (form, deleted) = (buckets.find(bucket)?, self.deleted_change(bucket)?);
+            let saved = (form.created, access_checksum(&form.owner, &form.settings)?);
+            (saved == deleted).then(|| bucket.name.clone())
         };
         entries.iter().filter_map(name_of).collect()
     }
@@ -319,8 +324,8 @@ impl Registry {
             let Entry::Bucket(saved) = entry else { return None };
             let row = self.cache.bucket_row(saved.name.as_str()).filter(|it| !it.is_tombstone())?;
             let mut own = row.to_entry();
-            // An earlier restore may have given the bucket to that account.
-            if heir == Some(&row.owner) && row.access_changed.is_some() && !continues(&own, saved) {
+            // That change of the owner is wanted.
+            if heir == Some(&row.owner) && continues(&own, saved) {
                 own.owner.clone_from(&saved.owner);
             }
             Some(Entry::Bucket(Box::new(own)))

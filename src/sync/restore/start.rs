@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use quorate_base::env::UnixMillis;
 use quorate_macros::boxed;
 use quorate_registry::backup::{
-    Withheld, close_unseen_buckets, denials_of_bucket, forget_copy, pause_expiry, rename_bucket,
-    withhold_bucket_access,
+    Withheld, close_unseen_buckets, denials_of_bucket, forget_copy, hand_over, pause_expiry,
+    rename_bucket, withhold_bucket_access,
 };
 use quorate_registry::identities::Secret;
 use quorate_registry::settings::SettingsChange;
@@ -107,8 +106,6 @@ struct Source {
     name: CommitName,
     commit: Commit,
     entries: Vec<Entry>,
-    /// The time before which it has every change of this cluster's settings. That is zero if another cluster wrote it.
-    own_until: UnixMillis,
 }
 
 impl RestoreBackupRequest {
@@ -136,10 +133,7 @@ impl RestoreBackupRequest {
         let export = Manifest::read(&provider, &commit).await?.export;
         let entries =
             registry.open_export(&export, Some(&self.passphrase), None).await.map_err(refusal)?;
-        let layout = replicator.catalog.coordinator().layout();
-        let is_own = layout.is_ok_and(|it| it.cluster().to_string() == export.cluster_id);
-        let own_until = if is_own { commit.collected } else { UnixMillis(0) };
-        Ok(Source { access: (target, key), name, commit, entries, own_until })
+        Ok(Source { access: (target, key), name, commit, entries })
     }
 
     /// Returns the settings with which a bucket is created.
@@ -257,30 +251,30 @@ impl RestoreBackupRequest {
         };
         let (mut wanted, mut doubt) =
             (Vec::from_iter(source.entries.extract_if(.., is_wanted)), None);
-        let mut saved = registry.saved_deletions(&wanted, &wanted, source.own_until);
+        let mut saved = registry.saved_deletions(&wanted, &wanted);
         // The last policies of deleted buckets come first, because they may read the tags of identities.
         let (deleted, mut gone) =
             (self.last_commits.iter().map(|it| (it.0, Some(it.1))), Vec::new());
         for (commit, names) in deleted.chain(self.later_commits.iter().map(|it| (it, None))) {
             // An attacker may have written that commit, and must not be able to prevent the restore.
-            let (mut entries, until) = match self.open(replicator, commit).await {
-                Ok(it) => (Some(it.entries), it.own_until),
+            let mut entries = match self.open(replicator, commit).await {
+                Ok(it) => Some(it.entries),
                 Err(error) if error.is_transient() => return Err(error),
                 Err(error) => {
                     doubt = Some(format!("access that was revoked later may return: {error}"));
-                    (None, UnixMillis(0))
+                    None
                 }
             };
             if let Some(names) = names {
                 let is_named = |it: &Entry| matches!(it, Entry::Bucket(it) if names.contains(&it.name.to_string()));
                 let last = Vec::from_iter(entries.into_iter().flatten().filter(is_named));
                 withheld.narrowed.extend(withhold_bucket_access(&mut wanted, &last));
-                saved.extend(registry.saved_deletions(&wanted, &last, until));
+                saved.extend(registry.saved_deletions(&wanted, &last));
                 gone.extend(last);
                 continue;
             }
             if let Some(later) = &entries {
-                saved.extend(registry.saved_deletions(&wanted, later, until));
+                saved.extend(registry.saved_deletions(&wanted, later));
                 let found = registry.withhold_from_import(&mut wanted, later);
                 withheld.revoked.extend(found.revoked);
                 withheld.narrowed.extend(found.narrowed);
@@ -309,7 +303,7 @@ impl RestoreBackupRequest {
     ) -> Option<String> {
         let gives_more = |bucket: &&RestoredBucket| {
             let Ok(mut entry) = self.settings_of(registry, source, bucket) else { return false };
-            entry.owner = owner.cloned().unwrap_or(entry.owner);
+            hand_over(&mut entry, owner);
             let wanted = [Entry::Bucket(Box::new(entry))];
             let mut own = Vec::from_iter(registry.entry(&wanted[0].key()).entry);
             !withhold_bucket_access(&mut own, &wanted).is_empty()
@@ -358,7 +352,7 @@ impl RestoreBackupRequest {
         let mut prepared = PreparedRestore { entries, withheld, doubt, jobs, compression };
         for bucket in self.copies.iter().filter(|it| registry.bucket(&it.into).is_none()) {
             let mut entry = self.settings_of(registry, &source, bucket)?;
-            entry.owner = owner.clone().unwrap_or(entry.owner);
+            hand_over(&mut entry, owner.as_ref());
             prepared.add_bucket(entry, &source, bucket);
         }
         for bucket in &self.buckets {
@@ -367,7 +361,7 @@ impl RestoreBackupRequest {
             let archived = source.commit.bucket(&bucket.from).ok_or_else(missing)?;
             self.check_overwrite(&source.commit, archived)?;
             let mut entry = self.settings_of(registry, &source, bucket)?;
-            entry.owner = owner.clone().unwrap_or(entry.owner);
+            hand_over(&mut entry, owner.as_ref());
             forget_copy(&mut entry, &bucket.from);
             let paused_rules =
                 if self.mode == RestoreMode::New { pause_expiry(&mut entry) } else { Vec::new() };
