@@ -282,6 +282,9 @@ def test_an_earlier_deletion_does_not_vouch_for_a_restored_bucket(
     if gap == "stopped":
         node.cli("backup", "stop")
     archive.run(node, *restore)
+    if gap == "transferred":
+        archive.save(node)
+        archive.run(node, *restore)
     node.s3(key).delete_bucket_policy(**PHOTOS)
     if gap == "transferred":
         archive.save(node)

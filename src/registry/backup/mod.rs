@@ -13,6 +13,6 @@ pub use plan::{
     HISTORY_BUCKET, INVENTORY_BUCKET, TargetRole, backup_label,
 };
 pub use restored::{
-    close_unseen_buckets, denials_of_bucket, forget_copy, hand_over, pause_expiry, rename_bucket,
-    withhold_bucket_access,
+    TRANSFERRED, close_unseen_buckets, denials_of_bucket, forget_copy, hand_over, pause_expiry,
+    rename_bucket, withhold_bucket_access,
 };

@@ -8,7 +8,6 @@
 use std::collections::BTreeMap;
 
 use quorate_base::env::{Entropy, UnixMillis};
-use quorate_cluster::tables::Record as _;
 
 use crate::entries::{BucketEntry, Entry, EntryKey, access_checksum};
 use crate::identities::{
@@ -23,6 +22,9 @@ use crate::settings::{
 };
 
 use super::plan::backup_label;
+
+/// The end of the note on a bucket whose owner has changed.
+pub const TRANSFERRED: &str = "got another owner later; check it with 'quorate bucket info'";
 
 /// Gives a bucket a new name, rewrites the resources of its policy for that name, and removes its
 /// subscriptions and its access logging.
@@ -197,9 +199,7 @@ pub fn withhold_bucket_access(entries: &mut [Entry], later: &[Entry]) -> Vec<Str
             notes.push(format!("bucket {name} lost grants, public access or recipients later"));
         }
         if entry.owner != newer.owner {
-            notes.push(format!(
-                "bucket {name} got another owner later; check it with 'quorate bucket info'"
-            ));
+            notes.push(format!("bucket {name} {TRANSFERRED}"));
         }
     }
     notes
@@ -313,24 +313,10 @@ impl Registry {
         unsaved.flat_map(|it| close_unseen_buckets(std::slice::from_mut(it), &[])).collect()
     }
 
-    /// Takes the access from the buckets in `entries` that they no longer give in this cluster. `heir` is the account
-    /// that receives them instead of their owners.
-    pub fn withhold_local_revocations(
-        &self,
-        entries: &mut [Entry],
-        heir: Option<&OwnerId>,
-    ) -> Vec<String> {
-        let local_form = |entry: &Entry| {
-            let Entry::Bucket(saved) = entry else { return None };
-            let row = self.cache.bucket_row(saved.name.as_str()).filter(|it| !it.is_tombstone())?;
-            let mut own = row.to_entry();
-            // That change of the owner is wanted.
-            if heir == Some(&row.owner) && continues(&own, saved) {
-                own.owner.clone_from(&saved.owner);
-            }
-            Some(Entry::Bucket(Box::new(own)))
-        };
-        let local = Vec::from_iter(entries.iter().filter_map(local_form));
+    /// Takes the access from the buckets in `entries` that they no longer give in this cluster.
+    pub fn withhold_local_revocations(&self, entries: &mut [Entry]) -> Vec<String> {
+        let keys = entries.iter().map(Entry::key).filter(|it| matches!(it, EntryKey::Bucket(_)));
+        let local = Vec::from_iter(keys.filter_map(|key| self.entry(&key).entry));
         withhold_bucket_access(entries, &local)
     }
 

@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use quorate_macros::boxed;
 use quorate_registry::backup::{
-    Withheld, close_unseen_buckets, denials_of_bucket, forget_copy, hand_over, pause_expiry,
-    rename_bucket, withhold_bucket_access,
+    TRANSFERRED, Withheld, close_unseen_buckets, denials_of_bucket, forget_copy, hand_over,
+    pause_expiry, rename_bucket, withhold_bucket_access,
 };
 use quorate_registry::identities::Secret;
 use quorate_registry::settings::SettingsChange;
@@ -238,7 +238,6 @@ impl RestoreBackupRequest {
         &self,
         replicator: &Replicator,
         source: &mut Source,
-        owner: Option<&OwnerId>,
     ) -> Result<(Withheld, Option<String>), ArchiveError> {
         let (registry, mut withheld) = (replicator.catalog.registry(), Withheld::default());
         if self.undo_revocations || self.resume_lifecycle || self.mode != RestoreMode::New {
@@ -287,7 +286,9 @@ impl RestoreBackupRequest {
             withheld.narrowed.extend(close_unseen_buckets(&mut wanted, seen));
         }
         withheld.narrowed.extend(registry.close_unsaved_deletions(&mut wanted, &saved));
-        withheld.narrowed.extend(registry.withhold_local_revocations(&mut wanted, owner));
+        withheld.narrowed.extend(registry.withhold_local_revocations(&mut wanted));
+        // The operator has chosen the owner.
+        withheld.narrowed.retain(|it| self.account.is_none() || !it.ends_with(TRANSFERRED));
         withheld.narrowed.extend(registry.unimported_identities(&wanted));
         withheld.narrowed.dedup();
         source.entries.extend(wanted);
@@ -342,7 +343,7 @@ impl RestoreBackupRequest {
         let (registry, context) =
             (replicator.catalog.registry(), replicator.catalog.coordinator().context());
         let mut source = self.open(replicator, &self.commit).await?;
-        let (withheld, doubt) = self.withhold(replicator, &mut source, owner.as_ref()).await?;
+        let (withheld, doubt) = self.withhold(replicator, &mut source).await?;
         let has_withheld = !withheld.revoked.is_empty() || !withheld.narrowed.is_empty();
         let entries = if self.with_settings { source.entries.clone() } else { Vec::new() };
         let doubt = doubt.or_else(|| {
