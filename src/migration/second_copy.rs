@@ -603,6 +603,7 @@ mod tests {
         revoked["status"] = json!("off");
         let plan = plan_of(&json!({
             "users.json": {"older": user, "same": user, "changed": user, "detached": user, "own": user},
+            "policies.json": {"readwrite": allow("s3:*")},
             "user_mappings.json": {"older": writer, "same": writer, "changed": writer},
             "svcaccts.json": {"restarted": key, "revoked": revoked},
         }));
@@ -618,6 +619,9 @@ mod tests {
         keep_copies(&mut stored, &known);
         assert!(stored.not_kept.is_empty());
         let copies = copies_in(&account, &stored, &plan.request).into_iter().map(|it| it.1);
-        assert_eq!(Vec::from_iter(copies), ["changed", "detached", "same", "restarted", "revoked"]);
+        assert_eq!(
+            Vec::from_iter(copies),
+            ["readwrite", "changed", "detached", "same", "restarted", "revoked"]
+        );
     }
 }
