@@ -218,7 +218,8 @@ def test_a_bucket_keeps_its_compression_under_a_new_name(archive: Archive) -> No
 
     archive.run(node, "restore", "photos", "--as", "again", "--to", archive.proven_second(node))
 
-    assert json.loads(node.cli("bucket", "info", "again", "-o", "json").stdout)["compression"] == "all"
+    info = json.loads(node.cli("bucket", "info", "again", "-o", "json").stdout)
+    assert info["compression"]["mode"] == "all"
 
 
 @pytest.mark.lengthy
