@@ -16,7 +16,7 @@ use quorate_sync::bucket_import::migration::{
 
 use super::inventory::Inventory;
 use super::start::{Migrator, note_losses};
-use super::take_over::SETTINGS_TIMEOUT;
+use super::take_over::{SETTINGS_TIMEOUT, WATCH_INTERVAL, blocks};
 
 /// The start of the subject of a bucket's settings.
 pub(super) const BUCKET_SUBJECT: &str = "the settings of the bucket";
@@ -275,7 +275,18 @@ impl Migrator<'_> {
             note_losses(stored, &losses);
             (stored.changed, stored.leftovers) = (changed(stored, now), leftovers.clone());
         };
-        self.importer.edit_migration(Stage::Running, &record).await
+        self.importer.edit_migration(Stage::Running, &record).await?;
+        if is_takeover && !blocks(&current.changed) {
+            self.await_closed_ports().await;
+        }
+        Ok(())
+    }
+
+    /// Waits until a recorded change has closed the ports, as the result of the comparison says.
+    async fn await_closed_ports(&self) {
+        if self.importer.migration().ok().flatten().is_some_and(|it| blocks(&it.changed)) {
+            self.catalog.coordinator().context().clock.sleep(WATCH_INTERVAL * 2).await;
+        }
     }
 }
 

@@ -29,6 +29,8 @@ pub const OWN_DIRECTORY: &str = ".quorate";
 pub const MIGRATION_GUIDE: &str = "docs/guides/migrating-from-minio.md";
 
 const RETRY_DELAY: Duration = Duration::from_millis(200);
+/// The time within which each node closes its ports after a comparison has found a change.
+pub(super) const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 /// The time for which a hung drive can delay a restart.
 pub(super) const SETTINGS_TIMEOUT: Duration = Duration::from_secs(60);
 /// The time for which a node waits until the leader has added MinIO's new buckets, which it may refuse.
@@ -53,7 +55,7 @@ fn refusal(plan: &MigrationPlan, accepted: &[LossKind]) -> String {
 }
 
 /// Returns whether these changes of the source keep the ports closed at a start.
-fn blocks(changed: &[String]) -> bool {
+pub(super) fn blocks(changed: &[String]) -> bool {
     changed.iter().any(|it| it != UNRECORDED)
 }
 
@@ -235,7 +237,7 @@ impl Migrator<'_> {
             if has_changed || migration.changed.iter().all(|it| it != UNREADABLE) {
                 is_closed.store(has_changed, Ordering::Relaxed);
             }
-            self.catalog.coordinator().context().clock.sleep(RETRY_DELAY * 5).await;
+            self.catalog.coordinator().context().clock.sleep(WATCH_INTERVAL).await;
         }
         is_closed.store(false, Ordering::Relaxed);
     }
