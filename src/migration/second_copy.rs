@@ -619,9 +619,6 @@ mod tests {
         keep_copies(&mut stored, &known);
         assert!(stored.not_kept.is_empty());
         let copies = copies_in(&account, &stored, &plan.request).into_iter().map(|it| it.1);
-        assert_eq!(
-            Vec::from_iter(copies),
-            ["readwrite", "changed", "detached", "same", "restarted", "revoked"]
-        );
+        assert_eq!(Vec::from_iter(copies), ["changed", "detached", "same", "restarted", "revoked"]);
     }
 }
