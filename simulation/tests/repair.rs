@@ -505,8 +505,9 @@ fn fence_rejects_old_client_writes_but_accepts_repair_writes() {
         let late = WritePurpose::Client { begun: HybridTime(1) };
         write(late).await.unwrap();
 
-        // A node raises no fence until its peers have confirmed its time.
+        // A node raises no fence until its peers have confirmed its time. The tombstone is too young to cause one.
         harness.sleep(10).await;
+        (1..=3).for_each(|it| harness.node(it).coordinator.replica().request_purge(partition));
         harness.repair_all().await;
 
         let rejected = write(late).await;
