@@ -2,7 +2,8 @@
 //!
 //! Each start of that version stored identities in one change, and the operator repeats the source's later changes
 //! by hand. Every change since the first start therefore counts as a copy if it has created an identity that the
-//! source has too. The operator sees each difference before accepting the source's state as the known one.
+//! source has too. Before the operator accepts the source's state, a comparison lists this cluster's identities that
+//! differ from it.
 
 use quorate_admin::admin_api::IamImportRequest;
 use quorate_admin::admin_api::ImportedKind::{AccessKey, Group, Policy, User};
